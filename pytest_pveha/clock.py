@@ -67,6 +67,9 @@ class Decided:
 class Task(Protocol):
     """A thread that runs beside the main one."""
 
+    def wake(self) -> None:
+        """Cut the thread's present sleep short, so that it sees at once that it should end."""
+
     def join(self) -> None:
         """Wait on the Clock until the thread has ended; raise the exception that ended it."""
 
@@ -117,21 +120,25 @@ class Clock(Protocol):
         """Hold back interrupts while open, so that healing isn't cut short."""
 
 
-class _Thread:
+class _Thread(threading.Thread):
     def __init__(self, name: str, body: Callable[[], None]) -> None:
+        super().__init__(name=name, daemon=True)
         self._error: BaseException | None = None
         self._body = body
-        self._thread = threading.Thread(target=self._run, name=name, daemon=True)
-        self._thread.start()
+        self.woken = threading.Event()
+        self.start()
 
-    def _run(self) -> None:
+    def run(self) -> None:
         try:
             self._body()
         except BaseException as error:  # join() raises it
             self._error = error
 
-    def join(self) -> None:
-        self._thread.join()
+    def wake(self) -> None:
+        self.woken.set()
+
+    def join(self, timeout: float | None = None) -> None:
+        super().join(timeout)
         if self._error is not None:
             raise self._error
 
@@ -164,7 +171,8 @@ class LiveClock:
         self.sleep_until(time.monotonic_ns() + round(seconds * SECOND))
 
     def sleep_until(self, mono: int) -> None:
-        interruptible = threading.current_thread() is self._main
+        thread = threading.current_thread()
+        interruptible = thread is self._main
         while True:
             if interruptible and self._shields == 0 and self._stop.is_set():
                 self._stop.clear()
@@ -174,8 +182,11 @@ class LiveClock:
                 return
             if interruptible and self._shields == 0:
                 self._stop.wait(min(left, 3600))
-            else:
+            elif not isinstance(thread, _Thread):
                 time.sleep(min(left, 3600))
+            elif thread.woken.wait(min(left, 3600)):
+                thread.woken.clear()
+                return
 
     def deadline(self, seconds: float) -> Deadline:
         return Deadline(self, self.now().mono + round(seconds * SECOND))

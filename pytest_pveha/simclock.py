@@ -317,6 +317,9 @@ class _Side:
             participant.send(op="leave")
             participant.close()
 
+    def wake(self) -> None:
+        self._clock._me().send(op="wake", name=self._name)
+
     def join(self) -> None:
         me = self._clock._me()
         me.send(op="join", name=self._name)

@@ -10,6 +10,7 @@ documentation, "Configuring Monitor/OSD Interaction" and "ceph-mgr administrator
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from contextlib import ExitStack
 from typing import TypeVar
 
 from pytest_pveha.errors import ProtocolError, SiteError
@@ -135,15 +136,16 @@ def settled(observer: Observer, ask: Callable[[], CephStatus] | None = None) -> 
     """
     clock = observer.site.clock
     deadline = clock.deadline(PATIENCE)
-    while True:
-        latest = status(observer) if ask is None else _remembered(observer, ask)
-        try:
-            answer = whole(observer, latest)
-        except SiteError as error:
-            answer = cant_tell(str(error))
-        passing = latest.inactive or (latest.clean and answer.verdict == "cant_tell")
-        if not passing or deadline.expired():
-            return latest, answer
-        with observer.waiting():
+    with ExitStack() as waiting:
+        while True:
+            latest = status(observer) if ask is None else _remembered(observer, ask)
+            try:
+                answer = whole(observer, latest)
+            except SiteError as error:
+                answer = cant_tell(str(error))
+            passing = latest.inactive or (latest.clean and answer.verdict == "cant_tell")
+            if not passing or deadline.expired():
+                return latest, answer
+            waiting.enter_context(observer.waiting())
             clock.sleep(1.0)
-        observer.look()  # witnesses must not be without a look for long
+            observer.look()  # witnesses must not be without a look for long

@@ -96,6 +96,7 @@ class SlowProbes:
         """Ask no more, and write the last answers."""
         self._over = True
         for _, streaks, task in self._asked.values():
+            task.wake()
             task.join()
             streaks.stop()
         self._asked.clear()

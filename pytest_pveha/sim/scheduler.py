@@ -16,7 +16,7 @@ dictionaries, because a run sends hundreds of thousands of them:
     → silent {ports}            ← silent {ports, late}  which of these would never answer, and which how late (ns)
     → announce {name, rank}     ← ok                    a thread of ours will say hello under that name
     → join {name}               ← grant {now}           wait for its leave
-    → wake {}                                           from a signal handler: end my sleep now
+    → wake {name}                                       end its sleep now; without a name mine, from a signal handler
     → leave {}
 
 Anyone may send these, and the scheduler answers them at once, whoever runs:
@@ -519,10 +519,10 @@ class Scheduler:
         self._wake_joiners()
 
     def _on_wake(self, who: Participant, message: dict[str, Any]) -> None:
-        del message
-        if who.state == "waiting" and any(entry[3] is who for entry in self._entries):
-            self._forget(who)
-            self._enter(self._timeline.now, who.rank, who)
+        sleeper = self._participants.get(message.get("name", who.name))
+        if sleeper is not None and sleeper.state == "waiting" and any(entry[3] is sleeper for entry in self._entries):
+            self._forget(sleeper)
+            self._enter(self._timeline.now, sleeper.rank, sleeper)
 
     def _on_leave(self, who: Participant, message: dict[str, Any]) -> None:
         del message

@@ -120,6 +120,24 @@ def test_participants_take_turns_by_time_then_rank(place: Place) -> None:
     clock.close()
 
 
+def test_a_side_thread_that_is_woken_ends_without_waiting(place: Place) -> None:
+    """Only its present sleep is cut short, and a thread that has ended may be woken, too."""
+    clock = place.clock()
+
+    def side() -> None:
+        clock.sleep(1000)
+        clock.sleep(2)
+
+    task = clock.spawn("side", side)
+    clock.sleep(1)
+    task.wake()
+    task.join()
+    task.wake()
+    clock.sleep(0)
+    assert clock.now().mono == 3 * SECOND
+    clock.close()
+
+
 def test_what_a_side_thread_raises_is_raised_by_join(place: Place) -> None:
     """An error beside the main thread is not lost."""
     clock = place.clock()

@@ -25,6 +25,9 @@ SECOND = 1_000_000_000
 class Task:
     """One that is over when its body is."""
 
+    def wake(self) -> None:
+        """It doesn't sleep."""
+
     def join(self) -> None:
         """It is."""
 

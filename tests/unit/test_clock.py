@@ -49,3 +49,13 @@ def test_it_tells_the_time_of_day() -> None:
     clock = LiveClock()
     assert abs((clock.utc() - datetime.now(UTC)).total_seconds()) < 1
     assert abs(clock.now().utc - time.time_ns()) < SECOND
+
+
+def test_a_thread_that_is_woken_ends_its_sleep() -> None:
+    """Also if it only falls asleep afterwards."""
+    clock = LiveClock()
+    begin = clock.now().mono
+    task = clock.spawn("sleeper", lambda: clock.sleep(HOUR))
+    task.wake()
+    task.join()
+    assert clock.now().mono - begin < HOUR * SECOND
