@@ -23,13 +23,13 @@ _HIDDEN = "not seeing messages from other users and the system"
 """journalctl's message, on standard error, to a user who may not read the system's journal (systemd 252)."""
 
 _JOURNALCTL = ("journalctl", "-o", "short-unix", "--no-pager")
-_OURS = "pytest-pveha"
+OURS = "pytest-pveha"
 """The identifier of our own lines."""
 _ON_DISK, _SETTINGS = "/var/log/journal", "/etc/systemd/journald.conf"
 _CURSOR = re.compile(r"-- cursor: (\S+)$")
 CHANGING = re.compile(r"\b0x[0-9a-f]+\b|\b[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}\b|\b[0-9a-f]{12,}\b|\d+", re.I)
 """What differs between two lines of one kind: numbers, addresses and ids."""
-OF_VISITS = frozenset({_OURS, "sshd", "sshd-session"})
+OF_VISITS = frozenset({OURS, "sshd", "sshd-session"})
 """sshd logs errors when a probe connects without logging in, as our probes do."""
 _TIMED_OUT = 124
 """The status of timeout(1) where the time was up."""
@@ -71,15 +71,15 @@ def read_and_mark(node: Node, text: str, deadline: Deadline, begin: float | Mark
     """
     first = ("--cursor", begin.cursor) if isinstance(begin, Marker) else (f"--since=-{math.ceil(begin)}s",)
     line = all_of(
-        quote("logger", "-t", _OURS, text),
+        quote("logger", "-t", OURS, text),
         quote("journalctl", "--sync"),
         quote(*_JOURNALCTL, *first),
-        quote(*_JOURNALCTL, "--show-cursor", "-n", "1", "-t", _OURS),
+        quote(*_JOURNALCTL, "--show-cursor", "-n", "1", "-t", OURS),
     )
     result = node.ssh.run(line, deadline=deadline, acts=True)
     output = _checked(node, line, result)
     lines = _read(output)
-    ours = {line.text: at for at, line in reversed(list(enumerate(lines))) if line.unit == _OURS}
+    ours = {line.text: at for at, line in reversed(list(enumerate(lines))) if line.unit == OURS}
     cursor = next((match[1] for match in map(_CURSOR.match, reversed(output)) if match), None)
     if cursor is None or text not in ours:
         raise ProtocolError(
@@ -92,7 +92,7 @@ def read_and_mark(node: Node, text: str, deadline: Deadline, begin: float | Mark
     written = lines[ours[text]].at
     asked, answered = result.asked_at.utc / SECOND, result.answered_at.utc / SECOND
     ahead = ClockOffset(written - (asked + answered) / 2, (answered - asked) / 2 + 0.001)
-    before = [line for line in lines[: ours[text]] if line.unit != _OURS]
+    before = [line for line in lines[: ours[text]] if line.unit != OURS]
     return before, Marker(text, cursor, written, ahead)
 
 

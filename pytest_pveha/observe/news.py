@@ -39,6 +39,10 @@ _UNITS = (
 )
 """The units of these programs; a VM's is ``VMID.scope``."""
 
+ALWAYS, UNPLANNED, NEVER = "always", "unplanned", "never"
+"""When lines are an early warning. ``UNPLANNED``: unless a node left or joined the cluster then, as in planned work.
+``NEVER``: healthy nodes write them, or another check is about them."""
+
 
 @dataclass(frozen=True, slots=True)
 class Headline:
@@ -57,7 +61,9 @@ class Headline:
     lasted: str = ""
     """A regular expression whose group is the seconds that something took, if lines have that."""
     early: bool = False
-    """Whether it only announces harm. No test fails for it; a readiness check tells of it."""
+    """Whether it only announces harm, or faults cause it. No destructive test fails for it."""
+    warns: str = ALWAYS
+    """When such lines between two runs fail the check of early warnings."""
     grave: float = 0.0
     """Seconds after such a line for which a fault would surely do harm; it is written again as long as it is true."""
 
@@ -82,30 +88,31 @@ HEADLINES = {
         Headline(
             "watchdog-expired", "a watchdog fires: the node is about to reset itself", ("watchdog-mux",),
             r"watchdog expired - disable|did not stop watchdog - disable|exit watchdog-mux with active connections",
+            warns=NEVER,
         ),
         Headline(
             "watchdog-near-miss", "a watchdog had nearly fired", ("watchdog-mux",),
-            r"watchdog is about to expire|watchdog was updated before expiring",
+            r"watchdog is about to expire|watchdog was updated before expiring", warns=NEVER,
         ),
         Headline(
             "watchdog-not-fed", "a daemon could not feed its watchdog", ("pve-ha-lrm", "pve-ha-crm"),
-            r"watchdog update failed",
+            r"watchdog update failed", warns=UNPLANNED,
         ),
         Headline(
             "lock-lost", "an LRM lost the lock under which it acts", ("pve-ha-lrm",),
-            r"lost lock 'ha_|=> lost_agent_lock",
+            r"lost lock 'ha_|=> lost_agent_lock", warns=UNPLANNED,
         ),
         Headline(
             "manager-lock-lost", "a CRM lost the lock under which it leads", ("pve-ha-crm",),
-            r"lost lock 'ha_manager_|=> lost_manager_lock",
+            r"lost lock 'ha_manager_|=> lost_manager_lock", warns=UNPLANNED,
         ),
         Headline(  # seen on PVE 9.2 where a CRM that had fenced a node before fences it again, and its LRM has the lock
             "fence-lock-lost", "a CRM lost a node's lock that it had taken", ("pve-ha-crm",),
-            r"lost lock 'ha_agent_", about=r"lost lock 'ha_agent_(.+)_lock",
+            r"lost lock 'ha_agent_", about=r"lost lock 'ha_agent_(.+)_lock", warns=UNPLANNED,
         ),
         Headline(
             "fenced", "a node was fenced, or guests waited for that", ("pve-ha-crm",),
-            r"(=>|to) 'fence'|fencing: |node needs to be fenced", about=r"\bnode '([^']+)'",
+            r"(=>|to) 'fence'|fencing: |node needs to be fenced", about=r"\bnode '([^']+)'", warns=UNPLANNED,
         ),
         Headline(
             "service-error", "HA gave a guest up", ("pve-ha-crm", "pve-ha-lrm"),
@@ -117,36 +124,42 @@ HEADLINES = {
         ),
         Headline(  # "take" in earlier versions (pve-ha-manager, Env/PVE2.pm); from 30 s on
             "slow-round", "a round of HA took too long", ("pve-ha-lrm", "pve-ha-crm"), r"loop t(ake|ook) too long",
-            lasted=r"\(([0-9]{1,9}(?:\.[0-9]{1,9})?) seconds\)",
+            lasted=r"\(([0-9]{1,9}(?:\.[0-9]{1,9})?) seconds\)", warns=UNPLANNED,
         ),
         Headline(
             "quorum-lost", "a node lost quorum", ("pmxcfs", "corosync"),
-            r"node lost quorum|within the non-primary component",
+            r"node lost quorum|within the non-primary component", warns=UNPLANNED,
         ),
         Headline(
             "member-lost", "a member was lost without having said goodbye", ("corosync",),
             r"A processor failed, forming new|Failed to receive the leave message",
         ),
         Headline(
-            "token-late", "corosync's token was late", ("corosync",), r"Token has not been received in"
+            "token-late", "corosync's token was late", ("corosync",), r"Token has not been received in",
+            warns=UNPLANNED,
         ),
         Headline(
-            "link-down", "a corosync link went down", ("corosync",), r"link: host: \d+ link: \d+ is down"
+            "link-down", "a corosync link went down", ("corosync",), r"link: host: \d+ link: \d+ is down",
+            warns=UNPLANNED,
         ),
         Headline(
             "retransmits", "corosync sends again and again: the network loses packets", ("corosync",),
-            r"Retransmit List:", at_least=10,
+            r"Retransmit List:", at_least=10, warns=UNPLANNED,
         ),
         Headline(
             "held-up", "corosync was not scheduled for seconds", ("corosync",), r"Process pause detected"
         ),
         Headline(
             "write-refused", "a node wrote to the cluster file system without quorum", ("pmxcfs",),
-            r"received write while not quorate",
+            r"received write while not quorate", warns=UNPLANNED,
         ),
         Headline(  # the node's pmxcfs doesn't start with it (pve-cluster 9.1, pmxcfs/database.c, "DB load failed")
             "database-damaged", "the cluster file system's database is damaged", ("pmxcfs",), r"malformed",
             grave=86400.0,
+        ),
+        Headline(  # pve-cluster 9.1, pmxcfs/database.c
+            "database-unwritten", "the cluster file system could not write its database", ("pmxcfs",),
+            r"(?:commit|begin|rollback) transaction failed",
         ),
         Headline(  # not what a container or a service did with its own limit, unless that hit one of those programs.
             # "NAME invoked oom-killer" comes first in both cases, and tells neither (Linux 6.17, mm/oom_kill.c)
@@ -193,14 +206,14 @@ HEADLINES = {
         ),
         Headline(  # Linux 6.1, drivers/nvme/host/pci.c; 6.17 has "I/O tag"
             "nvme-reset", "an NVMe disk did not answer", ("kernel",),
-            r"^nvme \S+: (?:controller is down; will reset|I/O .*timeout, |Removing after probe failure)", early=True,
+            r"^nvme \S+: (?:controller is down; will reset|I/O .*timeout, |Removing after probe failure)",
         ),
         Headline(  # Linux 6.1, fs/ext4/super.c, fs/xfs/xfs_error.c
             "file-system-damaged", "a file system is damaged", ("kernel",),
-            r"EXT4-fs error \(device |Metadata corruption detected at ", early=True,
+            r"EXT4-fs error \(device |Metadata corruption detected at ",
         ),
         Headline(  # Linux 6.1, drivers/md/raid1.c
-            "raid-degraded", "a disk fell out of a RAID", ("kernel",), r"^md/raid\S+ Disk failure on ", early=True
+            "raid-degraded", "a disk fell out of a RAID", ("kernel",), r"^md/raid\S+ Disk failure on ",
         ),
         Headline(  # Linux 6.1, drivers/md/dm-thin.c; lvm2 2.03.16, dmeventd's plugin for thin pools
             "thin-pool-full", "an LVM thin pool is full, or nearly", ("kernel", "dmeventd", "lvm"),
@@ -210,49 +223,53 @@ HEADLINES = {
             "zfs-errors", "ZFS read something wrong, or not at all", ("zed", "kernel"),
             r"\bclass=(?:checksum|io|data|io_failure|probe_failure|deadman|vdev\.\w+)\b|"
             r"^WARNING: Pool '.*' has encountered an uncorrectable I/O failure",
-            early=True,
         ),
         Headline(  # multipath-tools 0.14, multipathd/main.c
             "path-lost", "a path to a storage was lost", ("multipathd",), r"checker failed path|mark as failed",
-            early=True,
+            early=True, warns=UNPLANNED,
         ),
         Headline(  # Linux 6.1, net/sunrpc/clnt.c, drivers/scsi/libiscsi.c
             "storage-silent", "a storage's server did not answer", ("kernel",),
-            r"^nfs: server \S+ not responding|connection\S+ ping timeout of \d+ secs", early=True,
+            r"^nfs: server \S+ not responding|connection\S+ ping timeout of \d+ secs", early=True, warns=UNPLANNED,
         ),
         Headline(  # Linux 6.1, drivers/net/ethernet/intel/e1000e/netdev.c, net/sched/sch_generic.c
             "card-hangs", "a network card hung", ("kernel",),
-            r"Detected Hardware Unit Hang|NETDEV WATCHDOG: .*transmit queue \d+ timed out", early=True,
+            r"Detected Hardware Unit Hang|NETDEV WATCHDOG: .*transmit queue \d+ timed out",
         ),
         Headline(  # Linux 6.1, drivers/net/ethernet/intel (all drivers), drivers/net/bonding/bond_main.c
             "card-flaps", "a network card lost its link, and not only once", ("kernel",),
-            r"NIC Link is Down|link status definitely down", at_least=3, early=True,
+            r"NIC Link is Down|link status definitely down", at_least=3, early=True, warns=UNPLANNED,
         ),
         Headline(  # Linux 6.1, include/linux/printk.h (HW_ERR), arch/x86/kernel/cpu/mce/core.c, drivers/edac/edac_mc.c
             "hardware-errors", "a processor, its memory or its board reported errors", ("kernel",),
             r"\[Hardware Error\]: |EDAC MC\d+: \d+ [CU]E ", early=True,
         ),
         Headline(  # Linux 6.1, drivers/pci/pcie/aer.c
-            "pcie-errors", "a PCIe device reported errors", ("kernel",), r"PCIe Bus Error: severity=", early=True
+            "pcie-errors", "a PCIe device reported errors", ("kernel",), r"PCIe Bus Error: severity=", early=True,
+            warns=NEVER,
         ),
         Headline(  # corosync 3.1, exec/main.c
             "corosync-late", "corosync was scheduled late", ("corosync",), r"main process was not scheduled", early=True
         ),
         Headline(  # pve-cluster 9.1, pmxcfs/dfsm.c; some come with each new membership
             "messages-late", "the cluster file system could not send for seconds", ("pmxcfs",),
-            r"cpg_send_message retried \d{2,} times", early=True,
+            r"cpg_send_message retried \d{2,} times", early=True, warns=UNPLANNED,
         ),
         Headline(  # Ceph 16.2, in the binaries; as ceph-mon 18 wrote it to a journal (ceph-nvmeof, issue 544)
             "ceph-slow", "Ceph's daemons answered late, or did not hear each other", ("ceph-osd", "ceph-mon"),
-            r"get_health_metrics reporting \d+ slow ops|heartbeat_check: no reply from", early=True,
+            r"get_health_metrics reporting \d+ slow ops|heartbeat_check: no reply from", early=True, warns=UNPLANNED,
         ),
         Headline(  # chrony 4.3, in the binary
             "time-lost", "a node had no time server, or a wrong clock", ("chronyd",),
-            r"^Can't synchronise: |^System clock wrong by ", early=True,
+            r"^Can't synchronise: |^System clock wrong by ", early=True, warns=NEVER,
+        ),
+        Headline(  # systemd 252 and 257, core/transaction.c and core/unit.c
+            "unit-dropped", "systemd dropped a unit, or gave up a daemon of the cluster", ("systemd",),
+            rf"deleted to break ordering cycle|^{_UNITS}: Start request repeated too quickly", early=True,
         ),
         Headline(  # systemd 257, core/unit.c
             "unit-failed", "a unit of systemd failed", ("systemd",),
-            r": Failed with result '|: Start request repeated too quickly", early=True,
+            r": Failed with result '|: Start request repeated too quickly", early=True, warns=NEVER,
         ),
     )
 }  # fmt: skip

@@ -1,20 +1,24 @@
 """What the nodes' logs have warned of since the last run: many a cluster shows its next failure days before.
 
 A blocker only for what a fault would surely finish off: a disk that says that it is about to fail may not survive the
-next reset, and a node whose cluster database is damaged does not come back. All else is told, and refuses nothing.
+next reset, and a node whose cluster database is damaged does not come back. Other known warnings fail a check that
+refuses nothing. Unknown errors are only told.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+import math
+import re
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.logs import CHANGING, OF_VISITS, journal_begins, searched_journal
+from pytest_pveha.handles.logs import CHANGING, OF_VISITS, OURS, journal_begins, searched_journal
 from pytest_pveha.handles.node import JournalLine, Node
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, yes
-from pytest_pveha.observe.news import HEADLINES, QUOTED, Headline
+from pytest_pveha.observe.news import ALWAYS, HEADLINES, NEVER, QUOTED, Headline
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check
 from pytest_pveha.readiness.quiet import moment, untested_since
@@ -27,6 +31,16 @@ MOST = 5000
 
 SHOWN = 5
 """How many kinds of unknown errors an answer names."""
+
+BEFORE, AFTER = 120.0, 600.0
+"""Seconds before and after a node leaves or joins in which its shutdown or boot explains lines."""
+
+_MEMBERS = re.compile(r"was formed\. Members (?:left|joined)")
+_CIRCUMSTANCES = (
+    Headline("members", "a node left or joined", ("corosync",), _MEMBERS.pattern),
+    Headline("tested", "a destructive test began or ended", (OURS,), r"\(test of "),
+)
+"""Lines that explain warnings. Corosync's are from exec/totemsrp.c, as recorded on PVE 9.1.9."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +71,63 @@ def warnings(observer: Observer) -> Answer:
     if not site.cluster.proxmox:
         return not_there()
     since, until = untested_since(observer.tested, observer.opened), observer.opened
+    logs, silent = _read_all(observer, since, until)
+    if found := [text for name, log in logs.items() for text in grave(name, log.grave, until)]:
+        return no("; ".join(found))
+    if silent:
+        return cant_tell("; ".join(silent.values()))
+    told = [text for name, log in logs.items() for text in warned(name, log.known)]
+    told += unknown({name: log.errors for name, log in logs.items()})
+    told += [f"what else it warned of is not known: {log.trouble}" for log in logs.values() if log.trouble]
+    young = [f"{name} only since {moment(log.begins)}" for name, log in logs.items() if log.begins > since]
+    reach = f"since {moment(since)}" + (f" ({', '.join(young)})" if young else "")
+    return yes(f"{reach}: {'; '.join(told)}" if told else f"{reach} none warns of anything")
+
+
+@check(
+    "early-warnings",
+    "No log has warned of trouble since the last run",
+    "read these lines with `journalctl` there, and remove their cause before a real failure adds to it",
+    after="warnings",
+)
+def early_warnings(observer: Observer) -> Answer:
+    """Of the kinds in ``observe.news``, for a week at most."""
+    site = observer.site
+    if not site.cluster.proxmox:
+        return not_there()
+    since, until = untested_since(observer.tested, observer.opened), observer.opened
+    logs, silent = _read_all(observer, since, until)
+    lines = unexplained({name: log.known for name, log in logs.items()})
+    if found := [text for name in logs for text in warned(name, lines[name])]:
+        return no("; ".join(found))
+    if trouble := [*silent.values(), *(log.trouble for log in logs.values() if log.trouble)]:
+        return cant_tell("; ".join(trouble))
+    return yes(f"none has since {moment(since)}")
+
+
+def unexplained(logs: Mapping[str, Sequence[JournalLine]]) -> dict[str, list[JournalLine]]:
+    """Return each node's lines that are early warnings.
+
+    Left out is what came before a destructive test ended, because the run that made it may be unknown here; and what
+    planned work causes, if a node left or joined at that time.
+    """
+    everything = [line for lines in logs.values() for line in lines]
+    tested = max((line.at for line in everything if line.unit == OURS), default=-math.inf)
+    changes = sorted(line.at for line in everything if _MEMBERS.search(line.text))
+
+    def warns(line: JournalLine) -> bool:
+        kind = headline(line)
+        if kind is None or kind.warns == NEVER or line.at <= tested:
+            return False
+        planned = bisect_left(changes, line.at - AFTER) < bisect_right(changes, line.at + BEFORE)
+        return kind.warns == ALWAYS or not planned
+
+    return {name: list(filter(warns, lines)) for name, lines in logs.items()}
+
+
+def _read_all(observer: Observer, since: float, until: float) -> tuple[dict[str, Log], dict[str, str]]:
+    """Read all nodes' journals at once. Return the logs, and why the others couldn't be read."""
+    site = observer.site
     logs: dict[str, Log] = {}
     silent: dict[str, str] = {}
 
@@ -68,17 +139,7 @@ def warnings(observer: Observer) -> Answer:
 
     for task in [site.clock.spawn(f"log-{node.name}", partial(ask, node)) for node in site.nodes]:
         task.join()
-    logs = {node.name: logs[node.name] for node in site.nodes if node.name in logs}
-    if found := [text for name, log in logs.items() for text in grave(name, log.grave, until)]:
-        return no("; ".join(found))
-    if silent:
-        return cant_tell("; ".join(silent.values()))
-    told = [text for name, log in logs.items() for text in warned(name, log.known)]
-    told += unknown({name: log.errors for name, log in logs.items()})
-    told += [f"what else it warned of is not known: {log.trouble}" for log in logs.values() if log.trouble]
-    young = [f"{name} only since {moment(log.begins)}" for name, log in logs.items() if log.begins > since]
-    reach = f"since {moment(since)}" + (f" ({', '.join(young)})" if young else "")
-    return yes(f"{reach}: {'; '.join(told)}" if told else f"{reach} none warns of anything")
+    return {node.name: logs[node.name] for node in site.nodes if node.name in logs}, silent
 
 
 def read(observer: Observer, node: Node, since: float, until: float) -> Log:
@@ -99,7 +160,7 @@ def read(observer: Observer, node: Node, since: float, until: float) -> Log:
     kinds = [kind for kind in HEADLINES.values() if kind.grave]
     found = search(until - max(kind.grave for kind in kinds), *_chosen(kinds))
     try:
-        known, errors = search(since, *_chosen(HEADLINES.values())), search(since, "-p", "err")
+        known, errors = search(since, *_chosen([*HEADLINES.values(), *_CIRCUMSTANCES])), search(since, "-p", "err")
     except SiteError as error:
         return Log(found, trouble=str(error))
     cut = [lines[0].at for lines in (known, errors) if len(lines) >= MOST]

@@ -1,4 +1,4 @@
-"""What logs warn of and refuses nothing is told all the same: whoever reads the readiness checks sees it."""
+"""What logs warn of refuses no fault. Known warnings fail a readiness test of their own, unknown errors are told."""
 
 from __future__ import annotations
 
@@ -14,11 +14,14 @@ WARNED = {
 
 
 def test_warnings_are_told_and_refuse_nothing() -> None:
-    """The check is accepted, and its answer on record names each kind."""
+    """The check that blocks is accepted, and its answer on record names each kind."""
     with whole_run.place() as here:
         inventory = here.inventory(defects=list(WARNED))
         suite = ROOT / "suites" / "readiness" / "test_readiness.py"
         outcome = whole_run.run(inventory, here, "-m", "readiness", "-k", "ready and warnings", suites=suite)
     assert outcome.test("warnings")["verdict"] == "accepted", outcome.output
+    early = outcome.test("early-warnings")
+    assert early["verdict"] == "rejected"
+    assert [name for name, words in WARNED.items() if words not in early["reason"]] == ["unknown-errors"]
     (saw,) = [line.data["saw"] for line in outcome.journal if line.data.get("audit") == "warnings"]
     assert [name for name, words in WARNED.items() if words not in saw] == [], saw

@@ -41,19 +41,21 @@ LINES = {
     "program-crashed": ("kernel", "pmxcfs[1021]: segfault at 8 ip 0000649a sp 00007ffc error 4 in pmxcfs[649a+1b]"),
     "disk-failed": ("kernel", "I/O error, dev sda, sector 2048 op 0x1:(WRITE)"),
     "daemon-failed": ("systemd", "pve-ha-lrm.service: Failed with result 'signal'."),
+    "nvme-reset": ("kernel", "nvme nvme0: controller is down; will reset: CSTS=0xffffffff, PCI_STATUS=0x10"),
+    "file-system-damaged": ("kernel", "EXT4-fs error (device dm-1): ext4_lookup:1851: inode #2: comm ls: bad"),
+    "raid-degraded": ("kernel", "md/raid1:md0: Disk failure on sda1, disabling device."),
+    "zfs-errors": ("zed", "eid=12 class=checksum pool='rpool' vdev=sda3 algorithm=fletcher4 size=4096"),
+    "card-hangs": ("kernel", "e1000e 0000:00:1f.6 eno1: Detected Hardware Unit Hang:"),
+    "database-unwritten": ("pmxcfs", "[database] crit: commit transaction failed: disk I/O error"),
 }
+"""A line of each kind, as production writes it."""
 EARLY = {
     "disk-dying": ("smartd", "Device: /dev/sda [SAT], FAILED SMART self-check. BACK UP DATA NOW!"),
     "disk-ageing": ("smartd", "Device: /dev/sdb [SAT], 8 Currently unreadable (pending) sectors"),
     "disk-retries": ("kernel", "critical medium error, dev sda, sector 2048 op 0x0:(READ) flags 0x0 phys_seg 1 prio"),
-    "nvme-reset": ("kernel", "nvme nvme0: controller is down; will reset: CSTS=0xffffffff, PCI_STATUS=0x10"),
-    "file-system-damaged": ("kernel", "EXT4-fs error (device dm-1): ext4_lookup:1851: inode #2: comm ls: bad"),
-    "raid-degraded": ("kernel", "md/raid1:md0: Disk failure on sda1, disabling device."),
     "thin-pool-full": ("kernel", "device-mapper: thin: 252:4: switching pool to out-of-data-space (queue IO) mode"),
-    "zfs-errors": ("zed", "eid=12 class=checksum pool='rpool' vdev=sda3 algorithm=fletcher4 size=4096"),
     "path-lost": ("multipathd", "checker failed path 8:16 in map mpatha"),
     "storage-silent": ("kernel", "nfs: server 10.0.0.9 not responding, still trying"),
-    "card-hangs": ("kernel", "e1000e 0000:00:1f.6 eno1: Detected Hardware Unit Hang:"),
     "card-flaps": ("kernel", "ixgbe 0000:01:00.0 eno1: NIC Link is Down"),
     "hardware-errors": ("kernel", "mce: [Hardware Error]: Machine check events logged"),
     "pcie-errors": ("kernel", "pcieport 0000:00:1c.0: PCIe Bus Error: severity=Corrected, type=Physical Layer"),
@@ -64,10 +66,10 @@ EARLY = {
         "2026-12-22T23:10:11.1+0000 7f1 -1 osd.3 41 get_health_metrics reporting 6 slow ops, old",
     ),
     "time-lost": ("chronyd", "Can't synchronise: no selectable sources"),
+    "unit-dropped": ("systemd", "ceph.target: Job ceph-mon.target/start deleted to break ordering cycle"),
     "unit-failed": ("systemd", "backup.service: Failed with result 'exit-code'."),
 }
 """What only announces harm, by the same words."""
-"""A line of each kind, as production writes it."""
 
 
 MAKES = {fault.kind: fault.news for fault in FAULTS.values()}
@@ -117,7 +119,7 @@ def test_every_kind_of_news_is_known_by_production_s_words(name: str) -> None:
     unit, text = LINES[name]
     said = unexpected("n1", [line(unit, text)] * HEADLINES[name].at_least, [])
     assert len(said) == 1
-    assert said[0].startswith(f"n1: {HEADLINES[name].meaning}: {unit}: {' '.join(text.split())}")
+    assert said[0].startswith(f"n1: {HEADLINES[name].meaning}: {unit}: {' '.join(text.split())[:80]}")
 
 
 MEMCG = (

@@ -11,7 +11,7 @@ from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.node import JournalLine, Node
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.readiness.warnings import MOST, grave, unknown, warned, warnings
+from pytest_pveha.readiness.warnings import MOST, grave, unexplained, unknown, warned, warnings
 from pytest_pveha.wire.ssh import CommandResult, Ssh
 
 NOW = 1766329200.0
@@ -108,3 +108,27 @@ def test_a_log_that_cannot_be_searched_cannot_tell(status: int, why: str) -> Non
     assert verdict == "yes"
     assert "what else it warned of is not known: node n1: " in saw
     assert why in saw
+
+
+TOKEN = ("corosync", "  [TOTEM ] Token has not been received in 2737 ms")
+HANG = ("kernel", "e1000e 0000:00:1f.6 eno1: Detected Hardware Unit Hang:")
+LEFT = ("corosync", "  [TOTEM ] A new membership (1.3d) was formed. Members left: 3")
+TESTED = ("pytest-pveha", "the faults are over (test of 1766300000.000)")
+
+
+@pytest.mark.parametrize(
+    ("line", "beside", "warns"),
+    [
+        (TOKEN, [], True),
+        (TOKEN, wrote(*LEFT, 5.1), False),
+        (TOKEN, wrote(*LEFT, 4.99), False),
+        (TOKEN, wrote(*LEFT, 6, 4), True),
+        (HANG, wrote(*LEFT, 5), True),
+        (HANG, wrote(*TESTED, 4), False),
+        (HANG, wrote(*TESTED, 6), True),
+        (("systemd", "fwupd-refresh.service: Failed with result 'exit-code'."), [], False),
+    ],
+)
+def test_planned_work_and_earlier_tests_are_no_early_warning(line, beside, warns) -> None:
+    """Another node's journal may be the one that shows them."""
+    assert bool(unexplained({"n1": wrote(*line, 5), "n2": beside})["n1"]) is warns

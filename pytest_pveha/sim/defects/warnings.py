@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
 
 _POWER_LOSS = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]"
+_EARLY = "suites/readiness/test_readiness.py::test_site_is_ready[early-warnings]"
 _ERROR, _WARNING = 3, 4
 
 
@@ -60,8 +61,10 @@ def cluster_database_damaged(site: Site) -> None:
 @defect(
     "the last node's network card hangs now and then, and recovers within seconds",
     "its driver and the offloading of segments do not get on; backups bring it about",
-    caught_by="tests/sim/test_warnings.py",
-    verdict="accepted",
+    caught_by=_EARLY,
+    verdict="rejected",
+    cause=r"pve3: a network card hung \(3 lines, the last at ",
+    long=True,
 )
 def card_hangs_at_night(site: Site) -> None:
     _wrote(site, "kernel", "e1000e 0000:00:1f.6 eno1: Detected Hardware Unit Hang:", _ERROR, 30.0, 6.0, 5.9)
@@ -70,8 +73,10 @@ def card_hangs_at_night(site: Site) -> None:
 @defect(
     "the last node's corosync hears its token late every night",
     "backups go over the network that corosync uses",
-    caught_by="tests/sim/test_warnings.py",
-    verdict="accepted",
+    caught_by=_EARLY,
+    verdict="rejected",
+    cause=r"pve3: corosync's token was late \(3 lines, the last at ",
+    long=True,
 )
 def token_late_at_night(site: Site) -> None:
     text = "  [TOTEM ] Token has not been received in 2737 ms"
@@ -87,3 +92,16 @@ def token_late_at_night(site: Site) -> None:
 def unknown_errors(site: Site) -> None:
     for number, ago in enumerate((7.0, 6.0, 5.0)):
         _wrote(site, "fc-agent", f"port 0x{number:04x} lost frame {number * 71}", _ERROR, ago)
+
+
+@defect(
+    "a node that returns logs that its file system is damaged",
+    "its disk's cache lost writes with the power",
+    caught_by=_POWER_LOSS,
+    verdict="rejected",
+    cause=r"audit bad_news found harm: pve\d: a file system is damaged: kernel: EXT4-fs error",
+    long=True,
+)
+def file_system_damaged_by_power_loss(site: Site) -> None:
+    text = "EXT4-fs error (device dm-1): ext4_lookup:1851: inode #131: comm find: deleted inode referenced"
+    site.on("node_joined", lambda node: site.log(node, "kernel", text) if node.life else None)
