@@ -16,15 +16,15 @@ from typing import Any
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.shell import quote, whatever_comes
-from pytest_pveha.handles.shell_reading import Reading, printed
+from pytest_pveha.handles.shell import quote
+from pytest_pveha.handles.shell_reading import printed, succeeds, whatever_printed
 from pytest_pveha.handles.storages import mounts
 
 NETWORK = "/etc/network/interfaces"
 _DISK = re.compile(r"/dev/|(?:UUID|LABEL|PARTUUID|PARTLABEL)=")
 _NOT_WAITED_FOR = frozenset({"noauto", "nofail", "_netdev", "x-systemd.automount"})
-_MISSING = 2
-"""Exit status of cmp(1) for a missing file."""
+_CHANGE, _SAME = succeeds("test", "-e", f"{NETWORK}.new"), succeeds("cmp", "-s", f"{NETWORK}.new", NETWORK)
+_FSTAB, _MOUNTS = printed("cat", "/etc/fstab"), printed("cat", "/proc/mounts")
 _CIRCLE = re.compile(r"Found ordering cycle.*(?:\n.*: Found dependency on .*)*")
 _UNIT = re.compile(r"([^\s/]+\.[a-z]+)/[a-z-]+")
 _POOLS = "/proc/spl/kstat/zfs"
@@ -38,30 +38,25 @@ _SYSTEM_CLOCK = printed("date", "+%s %z")
 _HARDWARE_CLOCK = printed("cat", "/sys/class/rtc/rtc0/since_epoch")
 
 
-def _if_there(*paths: str) -> Reading[str]:
-    """The text of those of the files that there are."""
-    line = whatever_comes(quote("cat", *paths))
-    return Reading(lambda _: line, lambda node, result: result.stdout.decode(errors="replace"))
+_PINNED = whatever_printed("cat", _NEXT, _PIN)
+_ADJUSTED = whatever_printed("cat", "/etc/adjtime")
 
 
-_PINNED = _if_there(_NEXT, _PIN)
-_ADJUSTED = _if_there("/etc/adjtime")
+def pending(node: Node, deadline: Deadline) -> tuple[bool, list[str]]:
+    """Return what waits for the next boot.
+
+    That is whether a network change from the web interface was never applied, and the mount points that the boot
+    requires from disks that aren't mounted now.
+    """
+    answers = node.ask_all(deadline, _CHANGE, _SAME, _FSTAB, _MOUNTS)
+    return answers.of(_CHANGE) and not answers.of(_SAME), _lost_disks(answers.of(_FSTAB), answers.of(_MOUNTS))
 
 
-def other_network(node: Node, deadline: Deadline) -> bool:
-    """Return whether a network change from the web interface was never applied and waits for the next boot."""
-    result = node.ssh.run(quote("cmp", "-s", f"{NETWORK}.new", NETWORK), deadline=deadline)
-    if result.exit_status not in (0, 1, _MISSING):
-        raise ProtocolError(f"node {node.name}: `cmp` ended with status {result.exit_status}")
-    return result.exit_status == 1
-
-
-def lost_disks(node: Node, deadline: Deadline) -> list[str]:
-    """Return the mount points that the next boot requires from disks that aren't mounted now."""
-    lines = (" ".join(line.split()) for line in node.command(deadline, "cat", "/etc/fstab").split("\n"))
+def _lost_disks(fstab: str, mounted: str) -> list[str]:
+    lines = (" ".join(line.split()) for line in fstab.split("\n"))
     # fstab(5) allows a line without options
     wanted = mounts("\n".join(f"{line} defaults" for line in lines if not line.startswith("#")))
-    there = {mount.target for mount in mounts(node.command(deadline, "cat", "/proc/mounts"))}
+    there = {mount.target for mount in mounts(mounted)}
     return [
         mount.target
         for mount in wanted

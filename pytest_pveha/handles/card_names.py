@@ -16,7 +16,7 @@ from pytest_pveha.clock import Deadline
 from pytest_pveha.handles.boot import NETWORK
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import one_of, quote
-from pytest_pveha.handles.shell_reading import Reading, good
+from pytest_pveha.handles.shell_reading import Reading, good, printed, whatever_printed
 
 _PORTS = frozenset({"bridge-ports", "bond-slaves", "slaves", "ovs-bonds", "vlan-raw-device"})
 """Options whose values are links that must be there."""
@@ -28,6 +28,8 @@ _GIVEN_BY_KERNEL = re.compile(r"(?:eth|wlan|ib)\d+")
 _ORDER = ("ID_NET_NAME_FROM_DATABASE", "ID_NET_NAME_ONBOARD", "ID_NET_NAME_SLOT", "ID_NET_NAME_PATH")
 """Of these the first is taken."""
 _PINS = ("/etc/systemd/network", "/usr/local/lib/systemd/network", "/etc/udev/rules.d")
+_NETWORK, _LINKS = printed("cat", NETWORK), printed("ip", "-o", "link", "show")
+_PINNING = whatever_printed("grep", "-rsiHE", "name|address", *_PINS)
 _PINNED = re.compile(r'^\s*Name=(\S+)|\bNAME:?="([^"]+)"')
 _ADDRESS = re.compile(r"\b(?:[0-9a-f]{2}:){5}[0-9a-f]{2}\b", re.IGNORECASE)
 _PERMANENT = re.compile(rf"\bpermaddr ({_ADDRESS.pattern})", re.IGNORECASE)
@@ -48,12 +50,11 @@ class Link:
 
 def lost_cards(node: Node, deadline: Deadline) -> list[str]:
     """The links of the node whose card the next boot doesn't find by its name, each in words."""
-    wanted = cards(node.command(deadline, "cat", NETWORK))
+    answers = node.ask_all(deadline, _NETWORK, _LINKS, _PINNING)
+    wanted = cards(answers.of(_NETWORK))
     if not wanted:
         return []
-    links = dict(_links(node.command(deadline, "ip", "-o", "link", "show")))
-    pinning = node.ssh.run(quote("grep", "-rsiHE", "name|address", *_PINS), deadline=deadline, reads=True)
-    said = pinning.stdout.decode(errors="replace")
+    links, said = dict(_links(answers.of(_LINKS))), answers.of(_PINNING)
     pinned = pins(said)
     asked = {card: _names(links[card].name) for card in wanted if card in links}
     replies = node.ask_all(deadline, *asked.values()) if asked else None

@@ -13,7 +13,7 @@ from typing import ClassVar
 
 from pytest_pveha.clock import SECOND, Deadline, Instant
 from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles import access, services
+from pytest_pveha.handles import access, services, vm_counts
 from pytest_pveha.handles.guest_devices import Hardware, hardware
 from pytest_pveha.handles.json_reply import JsonObject, an_object, kind, once, some_rows
 from pytest_pveha.wire.pve_api import PveApi, Reply, api_path
@@ -24,6 +24,8 @@ FRESH = 30
 _NO_NODE = "?"
 """The node of a service whose guest is gone: HA keeps the service without a node (pve-ha-manager, HA/Config.pm)."""
 
+_ENDED_WELL = re.compile(r"|OK|RUNNING|WARNINGS: \d+")
+"""A task's status if it hasn't failed (pve-common, UPID.pm, status_is_error)."""
 _RING = re.compile(r"ring[0-7]_addr")
 _MAC = re.compile(r"(?:[0-9A-Fa-f]{2}:){5}[0-9A-Fa-f]{2}")
 _UUID = re.compile(r"uuid=([0-9A-Fa-f-]{36})")
@@ -227,6 +229,9 @@ class RecentTask:
     node: str = ""
     began: int = 0
     """Epoch seconds of its node's clock."""
+    error: str = ""
+    """How it failed; empty if it didn't, or still runs."""
+    upid: str = ""
 
 
 NOBODY = Manager("", 0, {}, {}, {}, quorate=False, asked=Exchange(Instant(0, 0), Instant(0, 0), ""))
@@ -545,10 +550,17 @@ class Cluster:
                 _took(row),
                 row.word("node", ""),
                 row.count("starttime", 0),
+                "" if _ENDED_WELL.fullmatch(status := row.word("status", "")) else status,
+                row.word("upid", ""),
             )
             for row in self._rows("/cluster/tasks", deadline)
             if (row.count("endtime", 0) or since) >= since
         )
+
+    def task_log(self, upid: str, node: str, deadline: Deadline, lines: int) -> tuple[str, ...]:
+        """Return the first lines of a task's log."""
+        rows = self._rows(api_path("nodes", node, "tasks", upid, "log"), deadline, limit=str(lines))
+        return tuple(row.word("t", "") for row in rows)
 
     def guest_identities(self, deadline: Callable[[], Deadline], guests: Mapping[str, GuestRow]) -> dict[str, str]:
         """Return the guest of each identifier that can prove a guest's identity: MAC addresses and board UUIDs in lower
@@ -584,20 +596,12 @@ class Cluster:
         status = self._object(_guest_path(sid, node, "status", "current"), deadline)
         if "blockstat" not in status.values:
             raise ProtocolError(f"{status.where}: no blockstat, so the failed requests of {sid} are unknown")
-        kinds = ("failed_rd_operations", "failed_wr_operations", "failed_flush_operations")
-        return sum(row.count(kind, 0) for _, row in status.part("blockstat").parts() for kind in kinds)
+        return vm_counts.failed_requests(status)
 
-    def page_faults(self, node: str, deadline: Deadline) -> dict[str, tuple[int, int]]:
-        """Return the age of each VM's QEMU there (s), and the page faults that the VM counted since its own boot.
-
-        VMs without a balloon driver don't count them (qemu-server, vmstatus: ``ballooninfo``).
-        """
-        path = api_path("nodes", node, "qemu")
-        return {
-            f"vm:{row.count('vmid')}": (row.count("uptime"), row.part("ballooninfo").count("minor_page_faults"))
-            for row in self._rows(path, deadline, full="1")
-            if "uptime" in row.values and "minor_page_faults" in row.part("ballooninfo").values
-        }
+    def vm_counts(self, node: str, deadline: Deadline) -> dict[str, vm_counts.Counts]:
+        """Return what the QEMU of each VM on that node counts."""
+        rows = self._rows(api_path("nodes", node, "qemu"), deadline, full="1")
+        return {f"vm:{row.count('vmid')}": vm_counts.counts(row) for row in rows if "uptime" in row.values}
 
     def hardware(self, sid: str, node: str, deadline: Deadline) -> Hardware:
         """Return the disks, media and devices of a guest whose configuration is on that node."""

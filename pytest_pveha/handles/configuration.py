@@ -20,10 +20,11 @@ from pytest_pveha.errors import ProtocolError, SiteError
 from pytest_pveha.handles.leftovers import TAG
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote
-from pytest_pveha.handles.shell_reading import Answers, Reading, printed
+from pytest_pveha.handles.shell_reading import Answers, Reading, printed, whatever_printed
 from pytest_pveha.handles.storages import mounts
 
 ENABLED, RUNS, MOUNTED, READ_ONLY = "enabled", "enabled and running", "mounted", "mounted read-only"
+USUAL = "usual"
 SAME, OTHER = "the cluster's", "not the cluster's"
 """States of a node's items. ``SAME`` and ``OTHER`` are about its own corosync.conf."""
 
@@ -41,12 +42,30 @@ _FSTAB, _MOUNTS = printed("cat", "/etc/fstab"), printed("cat", "/proc/mounts")
 _UNIT_FILES = printed("systemctl", "list-unit-files", "--no-legend", "--plain")
 _UNITS = printed("systemctl", "list-units", "--no-legend", "--plain")
 
+NODE_FILES = {
+    "/etc/network/interfaces": "network",
+    "/etc/hosts": "hosts",
+    "/etc/resolv.conf": "dns",
+    "/etc/fstab": "disks",
+    "/etc/default/pve-ha-manager": "",
+}
+"""Files of each node that HA depends on → the part of the node's API that writes them, if any."""
+_TEXTS = {path: whatever_printed("cat", path) for path in NODE_FILES}
+
 _PEOPLE = frozenset({"user.cfg", "domains.cfg", "notifications.cfg"})
 """Files about people, which no fault changes."""
 _GUEST = re.compile(r"nodes/[^/]+/(qemu-server|lxc)/([0-9]+)\.conf")
 _PENDING = frozenset({"[PENDING]", "[pve:pending]"})
 _PASSING = frozenset({"lock", "parent", "tags", "description", "vmstate"})
 """Keys of guests that come and go with tasks and snapshots, or are notes."""
+DISK = re.compile(r"(?:scsi|virtio|sata|ide|efidisk|tpmstate|mp|unused)\d+|rootfs")
+"""Keys of a guest's disks. A migration with local disks may give them other volumes."""
+OPTIONS = " (options)"
+"""Ends the item with the other options of a disk, such as its cache mode, and that with the options of a mount."""
+_OF_VOLUME = re.compile(r"(?:file|volume|format|size)=")
+_OF_STORAGES = "/mnt/pve/"
+_RISKY = frozenset({"ro", "soft", "softerr"})
+"""Options with which a storage's mount refuses writes, or fails them when its server is slow (nfs(5))."""
 _RUNNING = "running"
 """Prefix of the keys that a suspended guest has."""
 _MOVING = re.compile(r"^\t(?:source|target) ", re.MULTILINE)
@@ -91,7 +110,7 @@ def read(
 
     None stands for what couldn't be read. A file is a mapping from each of its settings to a digest of the value.
     """
-    readings = [_OWN, _FSTAB, _MOUNTS, _UNIT_FILES, _UNITS, *([_CLUSTERS] if proxmox else [])]
+    readings = [_OWN, _FSTAB, _MOUNTS, _UNIT_FILES, _UNITS, *_TEXTS.values(), *([_CLUSTERS] if proxmox else [])]
     try:
         answers = node.ask_all(deadline, *readings, *([_FILES] if files else []))
     except SiteError:
@@ -112,12 +131,24 @@ def _state(answers: Answers, *, proxmox: bool) -> dict[str, str]:
     conf = own[:12] if not proxmox else SAME if own == answers.of(_CLUSTERS).split()[0] else OTHER
     running = {words[0] for words in _columns(answers.of(_UNITS)) if words[3:4] == [_RUNNING]}
     enabled = {words[0] for words in _columns(answers.of(_UNIT_FILES)) if words[1:2] == [ENABLED]}
-    there = {mount.target: READ_ONLY if "ro" in mount.options else MOUNTED for mount in mounts(answers.of(_MOUNTS))}
+    mounted = mounts(answers.of(_MOUNTS))
+    there = {mount.target: READ_ONLY if "ro" in mount.options else MOUNTED for mount in mounted}
     return {
         COROSYNC: conf,
+        **_digested({path: _meaning(answers.of(reading)) for path, reading in _TEXTS.items()}),
         **{target: there[target] for target in _wanted(answers.of(_FSTAB)) if target in there},
+        **{
+            f"{mount.target}{OPTIONS}": ", ".join(sorted(_RISKY.intersection(mount.options))) or USUAL
+            for mount in mounted
+            if mount.target.startswith(_OF_STORAGES)
+        },
         **{unit: RUNS if unit in running else ENABLED for unit in sorted(enabled) if TAG not in unit},
     }
+
+
+def _meaning(text: str) -> str:
+    """Return a file's text without comments and indentation. Programs that write it anew date it in a comment."""
+    return "\n".join(" ".join(words) for words in _columns(text) if not words[0].startswith(("#", ";")))
 
 
 def _columns(text: str) -> Iterator[list[str]]:
@@ -173,6 +204,11 @@ def _of_guest(lines: Iterable[str]) -> dict[str, str]:
     coming = sections.get("[PENDING]", {})
     gone = {name.strip().lstrip("!") for name in coming.pop("delete", "").split(",")}
     settings = {key: value for key, value in sections[""].items() if key not in gone} | coming
+    for key in list(filter(DISK.fullmatch, settings)):
+        volume, *options = settings[key].split(",")
+        settings[key] = ",".join([volume, *sorted(filter(_OF_VOLUME.match, options))])
+        if others := sorted(option for option in options if not _OF_VOLUME.match(option)):
+            settings[f"{key}{OPTIONS}"] = ",".join(others)
     return {key: value for key, value in settings.items() if key not in _PASSING and not key.startswith(_RUNNING)}
 
 

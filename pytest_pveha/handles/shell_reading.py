@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Generic, TypeVar
 
 from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles.shell import ShellLine, all_of, each_of, one_of, quote
+from pytest_pveha.handles.shell import ShellLine, all_of, each_of, one_of, quote, whatever_comes
 from pytest_pveha.wire import redaction
 from pytest_pveha.wire.ssh import CommandResult
 
@@ -39,6 +39,18 @@ def printed(*words: str) -> Reading[str]:
     """Return a reading of a command's output. The command must not hang; ProtocolError if it fails or is missing."""
     line = quote(*words)
     return Reading(lambda _: line, lambda node, result: good(node, line, result).stdout.decode(errors="replace"))
+
+
+def whatever_printed(*words: str) -> Reading[str]:
+    """Return a reading of a command's output, even if it fails: ``cat`` of files that may not exist."""
+    line = whatever_comes(quote(*words))
+    return Reading(lambda _: line, lambda node, result: result.stdout.decode(errors="replace"))
+
+
+def succeeds(*words: str) -> Reading[bool]:
+    """Return a reading of whether a command ends with status 0."""
+    line = quote(*words)
+    return Reading(lambda _: line, lambda node, result: result.exit_status == 0)
 
 
 def good(node: str, line: ShellLine, result: CommandResult) -> CommandResult:

@@ -8,6 +8,8 @@ from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.disk import Disk, Run
 from pytest_pveha.handles.shell import ShellLine, all_of, each_of, quote, whatever_comes
+from pytest_pveha.handles.shell_reading import Reading
+from pytest_pveha.wire.ssh import CommandResult
 
 _STATES = {"active", "inactive", "failed", "activating", "deactivating", "reloading", "refreshing", "maintenance"}
 """Possible answers of ``systemctl is-active`` (systemctl(1)). Anything else, such as "unknown", is no answer."""
@@ -34,6 +36,19 @@ _ACCURACY = "AccuracySec=100ms"
 def bare(unit: str) -> str:
     """Return the service's name for comparisons: systemctl(1) accepts ``corosync.service`` as ``corosync``."""
     return unit.removesuffix(".service")
+
+
+def is_active(unit: str) -> Reading[bool]:
+    """Return a reading of whether systemd reports the unit as active."""
+    line = quote("systemctl", "is-active", unit)
+
+    def read(node: str, result: CommandResult) -> bool:
+        word = result.stdout.decode(errors="replace").strip()
+        if word not in _STATES:
+            raise ProtocolError(f"node {node}: `{line}` said {word[:100]!r}")
+        return word == "active"
+
+    return Reading(lambda _: line, read)
 
 
 def acted_for_good(tag: str) -> ShellLine:

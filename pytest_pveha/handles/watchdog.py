@@ -8,13 +8,16 @@ from contextlib import suppress
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.shell_reading import printed, whatever_printed
 
 SOFTWARE = "Software Watchdog"
 """The name of softdog (softdog.c), a timer of the same kernel that it watches."""
 
 IDENTITY = "/sys/class/watchdog/watchdog0/identity"
 """The file with the name of the watchdog's driver."""
-_SETTINGS = "/etc/default/pve-ha-manager"
+_SETTINGS = printed("cat", "/etc/default/pve-ha-manager")
+_JOURNAL = ("journalctl", "-b", "-o", "cat", "--no-pager", "-u", "watchdog-mux")
+_LOG = whatever_printed(*_JOURNAL)
 _WANTED = re.compile(r"^[ \t]*WATCHDOG_MODULE=[\"']?(\w+)", re.MULTILINE)
 _BY_ITSELF = "softdog"
 _OPENED = re.compile(r"Watchdog driver '(?P<identity>[^']+)'")
@@ -29,10 +32,22 @@ def identity(node: Node, deadline: Deadline) -> str:
     Raises:
         ProtocolError: neither answers; possibly no process has opened the device.
     """
+    log = ""
     with suppress(ProtocolError):  # journalctl may fail if the journal is empty
-        log = node.command(deadline, "journalctl", "-b", "-o", "cat", "--no-pager", "-u", "watchdog-mux")
-        if identities := _OPENED.findall(log):
-            return str(identities[-1])
+        log = node.command(deadline, *_JOURNAL)
+    return _identity(node, log, deadline)
+
+
+def running_and_wanted(node: Node, deadline: Deadline) -> tuple[str, str]:
+    """Return the ``identity``, and the driver that watchdog-mux should load if there is no /dev/watchdog yet."""
+    answers = node.ask_all(deadline, _LOG, _SETTINGS)
+    modules = _WANTED.findall(answers.of(_SETTINGS))
+    return _identity(node, answers.of(_LOG), deadline), modules[-1] if modules else _BY_ITSELF
+
+
+def _identity(node: Node, log: str, deadline: Deadline) -> str:
+    if identities := _OPENED.findall(log):
+        return str(identities[-1])
     try:
         return node.command(deadline, "cat", IDENTITY).strip()
     except ProtocolError as error:
@@ -40,12 +55,6 @@ def identity(node: Node, deadline: Deadline) -> str:
             f"node {node.name}: can't tell which watchdog it has: watchdog-mux hasn't logged it since boot, and "
             f"{IDENTITY} cannot be read; `systemctl status watchdog-mux` there"
         ) from error
-
-
-def wanted(node: Node, deadline: Deadline) -> str:
-    """Return the driver that watchdog-mux should load. It only does so if there is no /dev/watchdog yet."""
-    modules = _WANTED.findall(node.command(deadline, "cat", _SETTINGS))
-    return modules[-1] if modules else _BY_ITSELF
 
 
 def restarts_after_panic(node: Node, deadline: Deadline) -> int:

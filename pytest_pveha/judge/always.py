@@ -18,8 +18,8 @@ from pytest_pveha.judge.claims import ClaimVerdict
 from pytest_pveha.judge.guest_history import BY_PEOPLE, MIGRATING, SOON, silences, touches
 from pytest_pveha.judge.intervals import Span, changes, spells_of
 from pytest_pveha.judge.measured import counted, seconds_down, seconds_up
-from pytest_pveha.judge.measures.slowness import judge_answer_slowdown
-from pytest_pveha.judge.measures.writes import judge_double_runs
+from pytest_pveha.judge.measures.slowness import FEW, judge_answer_slowdown
+from pytest_pveha.judge.measures.writes import judge_double_runs, judge_write_stall, surely_lost
 from pytest_pveha.judge.records import NEVER, PROCESSES, SECOND, Seen, TestFacts, mapping, real, strings, text
 
 SINCE: Final = 3
@@ -155,7 +155,8 @@ def relapses(test: TestFacts) -> Iterator[Breach]:
                 yield Breach(sid, again, f"after its recovery it did not answer again, {away[-1].words}")
                 break
     for node in nodes:
-        if again := _beyond([(seen.low, seen.high) for seen in test.told(f"boots/{node}")], faults, min(faults)):
+        aimed = [fault.before for fault in test.faults if fault.before is not None and node in fault.down] or faults
+        if again := _beyond([(seen.low, seen.high) for seen in test.told(f"boots/{node}")], aimed, min(faults)):
             yield Breach(node, again, "it was reset again")
 
 
@@ -168,7 +169,7 @@ def late_recoveries(test: TestFacts) -> Iterator[Breach]:
     if not limits:
         raise NoSubject
     begin, unsure = begin_of_faults(test) or 0, ""
-    claimed = {text(claim.get("subject")) for claim in test.claims if text(claim.get("measure")) in TIMES_AWAY}
+    claimed = _claimed(test, *TIMES_AWAY)
     for sid, rto in sorted(limits.items()):
         if sid in claimed:
             continue
@@ -230,7 +231,7 @@ def harm_found_by_audits(test: TestFacts) -> Iterator[Breach]:
 
 @rule
 def harm_to_bystanders(test: TestFacts) -> Iterator[Breach]:
-    """No guest outside the faults' reach is restarted, silent or slower, from the first fault to the end of the test.
+    """No guest outside the faults' reach is restarted, silent, slower or stalled, until the test ends.
 
     A guest without a probe is judged by its process alone.
     """
@@ -240,11 +241,28 @@ def harm_to_bystanders(test: TestFacts) -> Iterator[Breach]:
     for sid, home in _bystanders(test).items():
         why = _restarted(test, sid)
         if hung.isdisjoint({sid, home}):
-            why = why or _silent(test, sid) or _slower(test, sid)
+            why = why or _silent(test, sid) or _slower(test, sid) or _stalled(test, sid)
         if why and test.tasks is None:
             raise Inconclusive(f"{sid}: {why}, and whether a task did that was not asked")
         if why:
             yield Breach(sid, 1, f"{why}, though no fault was aimed at it")
+
+
+@rule
+def forgotten_writes(test: TestFacts) -> Iterator[Breach]:
+    """No canary loses a write that was read back as durable, unless it is replicated or the test judges its writes."""
+    _nodes(test)
+    canaries = mapping(test.scene.get("canaries"))
+    if not canaries:
+        raise NoSubject
+    for sid in sorted(canaries.keys() - _claimed(test, "lost_writes", "data_loss")):
+        if mapping(canaries[sid]).get("replicated") is False and (lost := surely_lost(test, sid)):
+            yield Breach(sid, lost, "writes that its disk had acknowledged are gone")
+
+
+def _claimed(test: TestFacts, *measures: str) -> set[str]:
+    """Return the subjects of the test's claims of these measures."""
+    return {text(claim.get("subject")) for claim in test.claims if text(claim.get("measure")) in measures}
 
 
 def _lives_at_once(test: TestFacts, sid: str) -> int:
@@ -344,12 +362,23 @@ def _slower(test: TestFacts, sid: str) -> str:
     healed = max(fault.healed_at or 0 for fault in test.faults)
     for during, span, takes in ((False, (healed, NEVER), "it takes"), (True, (0, healed), "during the fault it took")):
         try:
-            times = judge_answer_slowdown(test, sid, {"during": during})
+            times = judge_answer_slowdown(test, sid, {"during": during, "enough": FEW})
         except Inconclusive:
             continue  # it has no probe, or was asked too seldom
         if objective is not None and times.low > objective and not touches(span, wanted):
             return f"{takes} {times} as long to answer ({times.about})"
     return ""
+
+
+def _stalled(test: TestFacts, sid: str) -> str:
+    objective = real(mapping(mapping(test.scene.get("canaries")).get(sid)).get("stall"))
+    if objective is None or sid in _claimed(test, "write_stall") or history.tasks(test, sid, BY_PEOPLE):
+        return ""
+    try:
+        stall = judge_write_stall(test, sid, {}).low
+    except Inconclusive:
+        return ""  # the audit canaries_write says why
+    return f"its writes stalled for at least {stall:.0f} s (objective: {objective:g} s)" if stall > objective else ""
 
 
 def _beyond(events: Sequence[Span], faults: Sequence[int], first: int) -> int:

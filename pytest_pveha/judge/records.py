@@ -253,6 +253,8 @@ class TestFacts:
     """The site right before the first fault, for the rules of every test; see ``judge.always``."""
     tasks: list[Task] | None = None
     """The tasks that the cluster ran; None if nobody asked."""
+    failed_tasks: list[str] = field(default_factory=list)
+    """Those that failed, each with its error."""
     repairs: list[str] = field(default_factory=list)
     """What the run put right after the test, since the cluster didn't."""
     closes: list[dict[str, Any]] = field(default_factory=list)
@@ -623,6 +625,7 @@ def _take_scene(test: TestFacts, line: Line) -> bool:
 def _take_tasks(test: TestFacts, line: Line) -> bool:
     rows = line.data["tasks"] if isinstance(line.data["tasks"], list) else [None]
     test.tasks = [task for row in rows if (task := _task(row)) is not None]
+    test.failed_tasks = strings(line.data.get("failed"))
     return len(test.tasks) == len(rows)
 
 

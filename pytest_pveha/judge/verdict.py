@@ -40,6 +40,8 @@ WORST_FIRST: Final = ("dirty", "rejected", "invalid", "inconclusive", "not prove
 UNCOUNTED: Final = ("not applicable", "waived")
 
 GATE: Final = "gate"
+END: Final = "end"
+"""The id of the readiness checks at the end of a run. They are listed as a test only if they didn't pass."""
 RUN: Final = "run"
 """The id in verdict.json of reasons why the run as a whole is not proven."""
 
@@ -363,6 +365,11 @@ def _tests(facts: Facts, gate: str, checks: list[dict[str, Any]]) -> list[TestVe
         result.append(TestVerdict(GATE, title, gate, _gate_reason(gate, checks)))
     rules = (integer(opened.get("rules")) or UNNUMBERED) >= always.SINCE
     result += [_judged(test, rules=rules) for test in facts.tests.values()]
+    ready = mapping(mapping(facts.left).get("ready"))
+    if ready and ready.get("answer") != "yes":
+        verdict = "rejected" if ready.get("answer") == "no" else "inconclusive"
+        reason = f"this held before the first fault, and not at the end of the run: {text(ready.get('saw'))}"
+        result.append(TestVerdict(END, "The site is as ready as before when the run ends", verdict, reason))
     known = set(facts.tests)
     closed = {} if facts.close is None else facts.close.data
     why = _why_not_run(facts, gate, checks)
@@ -424,11 +431,18 @@ def _judged(test: TestFacts, *, rules: bool) -> TestVerdict:
         id=test.id,
         title=test.title,
         verdict=verdict,
-        reason=_sentence(reasons) if verdict != "accepted" else _accepted(claims),
+        reason=_sentence(reasons) + _failed_tasks(test, verdict) if verdict != "accepted" else _accepted(claims),
         claims=(*claims, *always_claimed),
         phases=tuple(phases(test)),
         repaired=tuple(dict.fromkeys(test.repairs)),
     )
+
+
+def _failed_tasks(test: TestFacts, verdict: str) -> str:
+    """Return the end of a reason: how the cluster's tasks failed, which often names the cause."""
+    if verdict not in ("dirty", "rejected") or not test.failed_tasks:
+        return ""
+    return f" (failed meanwhile: {_sentence(test.failed_tasks)})"
 
 
 def _out_of_scope(test: TestFacts) -> str | None:

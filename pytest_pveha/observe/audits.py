@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -44,15 +45,19 @@ class Scene:
             self._processes[node.name] = self.observer.processes(node)
         return self._processes[node.name]
 
-    def restarted(self) -> dict[str, str]:
-        """Return the guests whose process began during the test, with their nodes."""
+    def running(self, since: float = -math.inf) -> dict[str, str]:
+        """Return the guests whose process began after that moment (epoch s), with their nodes."""
         return {
             sid: node.name
             for node in self.observer.site.nodes
             for told in [self.processes(node)]
             for sid, age in told.ages.items()
-            if sid not in told.waiting and told.answered_at.utc / SECOND - age > self.journals.since
+            if sid not in told.waiting and told.answered_at.utc / SECOND - age > since
         }
+
+    def restarted(self) -> dict[str, str]:
+        """Return the guests whose process began during the test, with their nodes."""
+        return self.running(self.journals.since)
 
 
 @dataclass(frozen=True, slots=True)

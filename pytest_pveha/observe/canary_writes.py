@@ -55,14 +55,16 @@ class Ledger:
         self._tasks: list[Task] = []
         self._pace = Pace()
 
-    def start(self, guests: Iterable[Guest]) -> None:
-        """Write into the canaries among these guests, and read them back, until ``stop``. Idempotent."""
+    def start(self, guests: Iterable[Guest]) -> bool:
+        """Write into the canaries among these guests, and read them back, until ``stop``. Return whether any is new."""
+        known = len(self._readers)
         for guest in guests:
             if not guest.canary or guest.sid in self._readers:
                 continue
             reader = self._readers[guest.sid] = Reader(self._observer, guest, self._run, self._pace)
             reader.look()
             self._tasks.append(self._observer.site.clock.spawn(f"ledger-{guest.sid.replace(':', '-')}", reader.loop))
+        return len(self._readers) > known
 
     def closely(self, on: Iterable[str] = ()) -> None:
         """Read canaries every second, because of a fault.
@@ -82,6 +84,7 @@ class Ledger:
         """Read each canary a last time, and look for all writes that were durable."""
         self._pace.over = True
         for task in self._tasks:
+            task.wake()
             task.join()
         self._tasks.clear()
         for reader in self._readers.values():
@@ -183,9 +186,10 @@ class Reader:
         until = self._clock.deadline(patience)
         self._node = ""  # the guest may have moved since the last reading
         self.look(finally_=True)
-        while self._silent and not until.expired():
-            self._clock.sleep(AGAIN)
-            self.look(finally_=True)
+        with self._observer.waiting():
+            while self._silent and not until.expired():
+                self._clock.sleep(AGAIN)
+                self.look(finally_=True)
 
     def look(self, *, finally_: bool = False) -> None:
         """Read what is new, and start the program again if it does not run."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
 
 from pytest_pveha.clock import SECOND
@@ -14,6 +15,12 @@ EVERY = 60
 
 SLACK = 5
 """Seconds by which a task's times may be off: they are whole seconds of its node's clock."""
+
+SHOWN, QUOTED, LINES = 3, 200, 500
+"""How many failed tasks are written, with how many characters of their error, from how many lines of their log."""
+
+_TROUBLE = re.compile(r"ERROR: |failed|can't|unable", re.IGNORECASE)
+"""A log line that says what went wrong (pve-guest-common, AbstractMigrate.pm, log)."""
 
 
 class ClusterTasks:
@@ -42,7 +49,25 @@ class ClusterTasks:
             tasks = [self._tasks[key] for key in sorted(self._tasks)]
             rows = [[task.type, task.id, task.node, mono(task.began - SLACK), mono(end + SLACK)] for task, end in tasks]
             took = sorted([task.type, task.id, task.took] for task, _ in tasks if task.took is not None)
-            self._observer.write("tasks", {"tasks": rows, "took": took})
+            self._observer.write("tasks", {"tasks": rows, "took": took, "failed": self._failed()})
+
+    def _failed(self) -> list[str]:
+        """Return the first tasks that failed, in words, one for each error. Consoles that were closed are left out."""
+        tasks = sorted((task for task, _ in self._tasks.values() if task.error), key=lambda task: task.began)
+        first = {task.error: task for task in reversed(tasks) if not task.type.endswith(("proxy", "shell"))}
+        return [
+            f"{f'{task.type} {task.id}'.strip()} on {task.node}: {self._why(task)[:QUOTED]}"
+            for task in sorted(first.values(), key=lambda task: task.began)[:SHOWN]
+        ]
+
+    def _why(self, task: RecentTask) -> str:
+        """Return the task's error. That of a migration is only ``migration aborted``, and its log has the cause."""
+        site = self._observer.site
+        if "migrat" in task.type:
+            with suppress(SiteError):
+                log = site.cluster.task_log(task.upid, task.node, site.clock.deadline(READ), LINES)
+                return next((line for line in log if _TROUBLE.search(line)), task.error)
+        return task.error
 
     def _read(self) -> None:
         site, self._read_at = self._observer.site, self._now()

@@ -15,7 +15,7 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles import configuration
 from pytest_pveha.handles.ceph import shell
-from pytest_pveha.handles.configuration import ENABLED, RUNS, SAME
+from pytest_pveha.handles.configuration import DISK, ENABLED, NODE_FILES, OPTIONS, RUNS, SAME, USUAL
 from pytest_pveha.observe.ceph_map import ASK, told_by
 from pytest_pveha.observe.observer import READ, Observer
 
@@ -34,9 +34,6 @@ READING = 20.0
 
 SLACK = 5.0
 """Seconds by which a node's clock may be behind ours."""
-
-_DISK = re.compile(r"(?:scsi|virtio|sata|ide|efidisk|tpmstate|mp|unused)\d+|rootfs")
-"""Keys of a guest's disks. A migration with local disks may name them anew."""
 
 _MIGRATIONS = frozenset({"qmigrate", "vzmigrate"})
 _TASKS = re.compile(
@@ -75,20 +72,27 @@ class Change:
     after: str | None
 
     @property
+    def is_of_file(self) -> bool:
+        """Whether it is a change in a file, of which only digests are known."""
+        return not self.part.startswith((NODE, POOL)) or self.item in NODE_FILES
+
+    @property
     def is_loss(self) -> bool:
         """Whether the site is worse for it, whoever made it. False for files: what their values mean isn't known."""
+        if self.is_of_file:
+            return False
+        if self.part.startswith(NODE) and self.item.endswith(OPTIONS):  # the snapshot says which storages are active
+            return self.before == USUAL and self.after is not None
         if self.part.startswith(NODE):
             return self.before is not None and self.after != SAME and (self.before, self.after) != (ENABLED, RUNS)
-        if self.part.startswith(POOL):
-            if self.before is None or self.after is None:
-                return self.after is None
-            return self.item == _RULE or int(self.after) < int(self.before)
-        return False
+        if self.before is None or self.after is None:
+            return self.after is None
+        return self.item == _RULE or int(self.after) < int(self.before)
 
     @property
     def in_words(self) -> str:
         """What has changed. Values of files are digests, so they are left out."""
-        if self.part.startswith((NODE, POOL)):
+        if not self.is_of_file:
             return f"{self.part}: {self.item}: {self.before or 'none'} → {self.after or 'none'}"
         how = "is new" if self.before is None else "is gone" if self.after is None else "differs"
         return f"{self.part}: {self.item or 'the file'} {how}"
@@ -144,7 +148,7 @@ def changes(found: Configured, now: Configured) -> list[Change]:
         for part in sorted(parts)
         for before, after in [(found.get(part, {}), now.get(part, {}))]
         for item in sorted({*before, *after})
-        if before.get(item) != after.get(item) and (part != RESOURCES or item in before)
+        if before.get(item) != after.get(item) and (item in before or (part != RESOURCES and item not in NODE_FILES))
     ]
 
 
@@ -202,7 +206,7 @@ def _makers(
     if colon and kind in ("vm", "ct"):
         pattern = _GUEST_PATH.format(vmid=vmid)
         for name, about, user in tasks:
-            if about == vmid and (_TASKS.fullmatch(name) or (name in _MIGRATIONS and _DISK.fullmatch(change.item))):
+            if about == vmid and (_TASKS.fullmatch(name) or (name in _MIGRATIONS and DISK.fullmatch(change.item))):
                 yield f"{user}, task {name}"
     elif change.part == RESOURCES:
         vmid = change.item.partition(":")[2]
@@ -211,7 +215,9 @@ def _makers(
     elif change.part.startswith(POOL):
         pattern = _POOLS
     elif change.part.startswith(NODE):
-        return
+        if not (below := NODE_FILES.get(change.item)):
+            return
+        pattern = rf"/nodes/(?:{re.escape(change.part.removeprefix(NODE))}|localhost)/{below}(?:/.*|)"
     elif firewall := re.fullmatch(r"nodes/([^/]+)/host\.fw|firewall/([0-9]+)\.fw", change.part):
         node, vmid = firewall.groups()
         pattern = rf"/nodes/{node}/firewall/.*" if node else _GUEST_FIREWALL.format(vmid=vmid)
@@ -225,8 +231,9 @@ def _makers(
 
 def _about(write: configuration.Write, item: str) -> bool:
     """Whether the request may have changed that setting. A disk that is taken away becomes another's: ``unused0``."""
-    disks = any(map(_DISK.fullmatch, write.items))
-    return not write.items or item in write.items or (disks and _DISK.fullmatch(item) is not None)
+    item = item.removesuffix(OPTIONS)
+    disks = any(map(DISK.fullmatch, write.items))
+    return not write.items or item in write.items or (disks and DISK.fullmatch(item) is not None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -247,7 +254,7 @@ def compare(observer: Observer, found: Configured, since: float, now: Configured
     makers = by_whom(observer, since, differing)
     rest = [change for change in differing if change not in makers]
     lost = [change for change in rest if change.is_loss]
-    open_questions = [change for change in rest if not change.is_loss and not change.part.startswith((NODE, POOL))]
+    open_questions = [change for change in rest if change.is_of_file]
     theirs = [f"{change.in_words} ({who})" for change, who in makers.items()]
     better = [change.in_words for change in rest if change not in lost and change not in open_questions]
     return Comparison(

@@ -25,13 +25,15 @@ class _Cause:
 
     news: tuple[Expected, ...]
     begin: float
+    resets: float
+    """Seconds after the healing in which a node may still be reset."""
     healed: float = inf
     whole: float = inf
     """When all nodes were seen to be members after the healing, and HA waited for none any more."""
 
     @property
     def end(self) -> float:
-        return max(self.healed + RESETS, self.whole) + SETTLES
+        return max(self.healed + self.resets, self.whole) + SETTLES
 
 
 class Explained:
@@ -47,9 +49,9 @@ class Explained:
         self._always += news
 
     @contextmanager
-    def by_fault(self, news: Iterable[Expected]) -> Iterator[None]:
+    def by_fault(self, news: Iterable[Expected], *, may_reset: bool = True) -> Iterator[None]:
         """Expect these lines while open, and then until all nodes are members again."""
-        cause = _Cause(tuple(news), self._now())
+        cause = _Cause(tuple(news), self._now(), RESETS if may_reset else 0.0)
         self._causes.append(cause)
         self._observer.add_listener(self._look)
         try:
@@ -76,7 +78,7 @@ class Explained:
         for cause in self._causes:
             if whole and cause.healed < now < cause.whole:
                 cause.whole = now
-            elif not whole and now < cause.healed + RESETS:  # it was reset only now
+            elif not whole and now < cause.healed + cause.resets:  # it was reset only now
                 cause.whole = inf
 
     def _now(self) -> float:

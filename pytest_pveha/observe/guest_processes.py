@@ -6,10 +6,11 @@ A task of its own asks the nodes, so that no wait of the test takes longer. ``ju
 from __future__ import annotations
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import SiteError
+from pytest_pveha.errors import SiteError, Unreachable
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node, Processes
 from pytest_pveha.observe.observer import ANEW, Observer, begun
+from pytest_pveha.observe.reachable import answering
 from pytest_pveha.observe.streaks import Streaks
 
 EVERY = 15 * SECOND
@@ -18,11 +19,11 @@ EVERY = 15 * SECOND
 CALM, CALMLY = 120 * SECOND, 30 * SECOND
 """After so long without any new process, boot or silence, so many nanoseconds between two questions."""
 
+BOOTED, OFTEN = 60 * SECOND, 5 * SECOND
+"""For so long after its boot a node is asked this often (ns): it may start what it shouldn't. So is a silent one."""
+
 PATIENCE = 5.0
 """Seconds for each answer."""
-
-STEP = 1.0
-"""Seconds after which the task sees that the test is over."""
 
 
 class GuestProcesses:
@@ -41,6 +42,8 @@ class GuestProcesses:
         self._changed = self._clock.now().mono
         """When a node was last seen to differ from before (mono ns)."""
         self._silent: set[str] = set()
+        self._booted: dict[str, int] = {}
+        """Node → when its last boot was noticed (mono ns)."""
         for name in nodes.names:
             self._streaks.expect(name)
         self._task = self._clock.spawn("guest-processes", self._loop)
@@ -48,25 +51,30 @@ class GuestProcesses:
     def stop(self) -> None:
         """Ask every node a last time, and write when each was seen."""
         self._over = True
+        self._task.wake()
         self._task.join()
         for node in self._nodes:
             self._ask(node)
         self._streaks.stop()
 
     def _loop(self) -> None:
-        due = self._clock.now().mono
-        while not self._over:
-            if self._clock.now().mono >= due:
-                now = self._clock.now().mono
-                due = now + (EVERY if now < self._changed + CALM else CALMLY)
-                for node in self._nodes:
-                    if not self._over:
-                        self._ask(node)
-            self._clock.sleep(STEP)
+        due = dict.fromkeys(self._nodes, self._clock.now().mono)
+        while due and not self._over:
+            node = min(due, key=due.__getitem__)
+            if (now := self._clock.now().mono) < due[node]:
+                self._clock.sleep_until(due[node])
+                continue
+            self._ask(node)
+            if node.name in self._silent or now < self._booted.get(node.name, -BOOTED) + BOOTED:
+                due[node] = now + OFTEN
+            else:
+                due[node] = now + (EVERY if now < self._changed + CALM else CALMLY)
 
     def _ask(self, node: Node) -> None:
         asked = self._clock.now().mono
         try:
+            if node.name in self._silent and node.addresses and not answering(self._clock, node.addresses):
+                raise Unreachable(f"{node.name} is still silent")
             processes = node.processes(self._clock.deadline(PATIENCE))
         except SiteError:
             self._streaks.add(node.name, "bad", asked, self._clock.now().mono)
@@ -96,7 +104,7 @@ class GuestProcesses:
                 low = max(since, low)
                 self._write(sid, node, "gone", "running", low, max(low, high))
         if (last := self._boots.get(node)) is not None and last[1] != processes.boot_id:
-            self._changed = answered
+            self._changed = self._booted[node] = answered
             change = {"what": f"boots/{node}", "old": last[1], "new": processes.boot_id}
             self._observer.write("seen", {**change, "low": last[0], "high": answered, "source": "process table"})
         self._boots[node] = asked, processes.boot_id

@@ -1,4 +1,4 @@
-"""Whether a guest that was started anew is the one that it was: its pages, host name, clock and disks.
+"""Whether a guest is the one that it was: its pages, host name and clock.
 
 Its marks are read once, before the first fault of a run. They stay in memory, since a page may contain what no journal
 should.
@@ -7,7 +7,7 @@ should.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 
@@ -33,6 +33,11 @@ CLOCK = 10.0
 MOST = 0.5
 """The part of a page's stable text that must be there again: news and offers change."""
 
+_ERROR = re.compile(
+    r"\b(?:error establishing|(?:database|fatal|server|application|connection) error|service unavailable|bad gateway|"
+    r"connection refused|uncaught exception|most recent call last|under maintenance|it works|default page)\b",
+    re.IGNORECASE,
+)
 _TAG = re.compile(r"(<[^>]*>)")
 _BARE = re.compile(r"<[/!]?[\w-]*(?: html)?\s*/?>", re.IGNORECASE)
 
@@ -50,21 +55,21 @@ class Marks:
     """Whether its clock could be read and was right."""
 
 
-def read_marks(observer: Observer) -> dict[str, Marks]:
-    """Read the marks of every guest of the inventory."""
+def read_marks(observer: Observer, guests: Collection[Guest]) -> dict[str, Marks]:
+    """Read the marks of these guests."""
     site = observer.site
     texts: dict[str, frozenset[str]] = {}
     issued: dict[str, str] = {}
-    for look in range(LOOKS if any(guest.pages for guest in site.guests) else 0):
+    for look in range(LOOKS if any(guest.pages for guest in guests) else 0):
         if look:
             site.clock.sleep(APART)
-        for page in (page for guest in site.guests for page in guest.pages):
+        for page in (page for guest in guests for page in guest.pages):
             text, issued[page.url] = _shown(observer, page) or (frozenset(), "")
             texts[page.url] = texts.get(page.url, text) & text
     places: dict[str, str] = {}
     with suppress(SiteError):
         places = {sid: row.node for sid, row in site.cluster.guests(site.clock.deadline(READ)).items()}
-    return {guest.sid: _marks(observer, guest, places.get(guest.sid, ""), texts, issued) for guest in site.guests}
+    return {guest.sid: _marks(observer, guest, places.get(guest.sid, ""), texts, issued) for guest in guests}
 
 
 def _marks(
@@ -143,6 +148,8 @@ def compare(observer: Observer, guest: Guest, node: str, before: Marks) -> Answe
         stable = before.pages[page.url]
         if len(stable & shown[0]) < MOST * len(stable):
             wrong.append(f"{page.url} shows another page")
+        elif stable - shown[0] and (error := next(iter(sorted(_errors(shown[0]) - _errors(stable))), "")):
+            wrong.append(f"{page.url} shows another page, which says {error!r}")
         if (was := before.certificates.get(page.url)) and shown[1] != was:
             wrong.append(f"{page.url} has another certificate ({was} → {shown[1] or 'none'})")
     if before.name is not None:
@@ -153,19 +160,14 @@ def compare(observer: Observer, guest: Guest, node: str, before: Marks) -> Answe
             wrong.append(f"its host name is {name}, not {before.name}")
         if before.clock and ahead is not None and abs(ahead) > CLOCK:
             wrong.append(f"its clock is {abs(ahead):.0f} s {'ahead' if ahead > 0 else 'behind'}")
-    if failed := failed_requests(observer, guest.sid, node):
-        wrong.append(f"{failed} requests to its disks have failed since it started there")
     if wrong:
         return no("; ".join(wrong))
     return cant_tell("; ".join(silent)) if silent else yes("the same guest")
 
 
-def failed_requests(observer: Observer, sid: str, node: str) -> int:
-    """Return how many disk requests of the VM's QEMU on that node have failed; 0 if nobody tells."""
-    if sid.startswith("vm:") and observer.site.cluster.proxmox:
-        with suppress(SiteError):
-            return observer.site.cluster.failed_requests(sid, node, observer.site.clock.deadline(READ))
-    return 0
+def _errors(texts: frozenset[str]) -> set[str]:
+    """Return the words in a page's texts, outside its tags, with which error pages and default pages are written."""
+    return {word.lower() for text in texts if not text.startswith("<") for word in _ERROR.findall(text)}
 
 
 def unobserved(guest: Guest, before: Marks) -> str:

@@ -8,6 +8,8 @@ from typing import Any
 
 from pytest_pveha.errors import CantTell, SiteError
 from pytest_pveha.handles.cluster import NOBODY, Manager
+from pytest_pveha.handles.node import BOOT_ID, Node
+from pytest_pveha.handles.units import is_active
 from pytest_pveha.observe import configuration, settings
 from pytest_pveha.observe.answer import Answer, yes
 from pytest_pveha.observe.clocks import wrong_clock
@@ -17,6 +19,8 @@ from pytest_pveha.observe.storages import at_hand
 
 PATIENCE = 60.0
 """Seconds for which a site that answered before is asked again."""
+
+_WATCHDOG = is_active("watchdog-mux")
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,8 +117,12 @@ def closer(observer: Observer, seen: Snapshot) -> Snapshot:
     """Complete a snapshot by questions to the nodes: their boot ids, whether watchdog-mux runs, and which guests HA has
     just started. The cluster learns of those with the node's next broadcast, up to 10 s later (pvestatd)."""
     there = [node for node in observer.site.nodes if seen.nodes.get(node.name, "offline") != "offline"]
-    boot_ids = {node.name: observer.boot_id(node) for node in there}
-    guarded = {name: held and (name not in boot_ids or _watched(observer, name)) for name, held in seen.guarded.items()}
+    boot_ids, guarded = {}, dict(seen.guarded)
+    for node in there:
+        if guarded.get(node.name):
+            boot_ids[node.name], guarded[node.name] = _boot_id_and_watchdog(observer, node)
+        else:
+            boot_ids[node.name] = observer.boot_id(node)
     guests = {sid: _as_it_is(observer, sid, shown, seen) for sid, shown in seen.guests.items()}
     return replace(seen, boot_ids=boot_ids, guarded=guarded, guests=guests)
 
@@ -146,9 +154,13 @@ def _guarded(manager: Manager, node: str) -> bool:
     return lrm is not None and lrm.guarded and manager.fresh(node)
 
 
-def _watched(observer: Observer, name: str) -> bool:
-    """Whether watchdog-mux runs. Without it the LRM works on, and the node has no watchdog."""
-    return observer.site.nodes[name].units.active("watchdog-mux", observer.site.clock.deadline(READ))
+def _boot_id_and_watchdog(observer: Observer, node: Node) -> tuple[str, bool]:
+    """Note and return the boot id, and whether watchdog-mux runs: without it the LRM works on without a watchdog."""
+    clock = observer.site.clock
+    asked = clock.now()
+    answers = node.ask_all(clock.deadline(READ), BOOT_ID, _WATCHDOG)
+    observer.note(f"boot_id/{node.name}", answers.of(BOOT_ID), asked, clock.now(), "ssh")
+    return answers.of(BOOT_ID), answers.of(_WATCHDOG)
 
 
 def by_others(found: Snapshot, now: Snapshot, requested: Collection[str] = ()) -> dict[str, list[str]]:

@@ -6,48 +6,51 @@ They don't block other tests: a site may be tested half-way through an update, a
 from __future__ import annotations
 
 from pytest_pveha.handles import watchdog
+from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.processor_types import LEVELS
 from pytest_pveha.observe.answer import Answer, no, not_there, yes
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.upkeep import same_version
-from pytest_pveha.readiness.check import check
+from pytest_pveha.readiness.check import check_of_nodes
 
 
-@check("versions", "Every node runs the same Proxmox VE and kernel", "update and reboot the others", about="nodes")
-def _versions(observer: Observer) -> Answer:
-    return same_version(observer.site.nodes).ask(observer) if observer.site.cluster.proxmox else not_there()
+@check_of_nodes(
+    "versions", "Every node runs the same Proxmox VE and kernel", "update and reboot the others", about="nodes"
+)
+def _versions(observer: Observer, nodes: Nodes) -> Answer:
+    """Some nodes are compared with one of the others, which were alike before."""
+    site = observer.site
+    compared = site.nodes.only(*nodes, *list(site.nodes - nodes)[:1])
+    return same_version(compared).ask(observer) if site.cluster.proxmox else not_there()
 
 
-@check(
+@check_of_nodes(
     "watchdogs",
     "Every node runs the watchdog that it is configured for",
     "find with `lsmod` there what loaded softdog before watchdog-mux started, then reboot the node",
     about="nodes",
-    again=60.0,
-    after_boot=True,
 )
-def _watchdogs(observer: Observer) -> Answer:
+def _watchdogs(observer: Observer, nodes: Nodes) -> Answer:
     """A site that configured a hardware watchdog relies on it when a kernel hangs. softdog hangs with the kernel."""
     site, deadline = observer.site, observer.site.clock.deadline
     if not site.cluster.proxmox:
         return not_there()
-    running = {node.name: watchdog.identity(node, deadline(READ)) for node in site.nodes}
-    configured = {node.name: watchdog.wanted(node, deadline(READ)) for node in site.nodes}
+    found = {node.name: watchdog.running_and_wanted(node, deadline(READ)) for node in nodes}
     wrong = [
-        f"{name} is configured for {configured[name]} and runs the {runs}"
-        for name, runs in running.items()
-        if runs == watchdog.SOFTWARE and configured[name] != "softdog"
+        f"{name} is configured for {wanted} and runs the {runs}"
+        for name, (runs, wanted) in found.items()
+        if runs == watchdog.SOFTWARE and wanted != "softdog"
     ]
-    return no("; ".join(wrong)) if wrong else yes("; ".join(f"{name}: {runs}" for name, runs in running.items()))
+    return no("; ".join(wrong)) if wrong else yes("; ".join(f"{name}: {runs}" for name, (runs, _) in found.items()))
 
 
-@check(
+@check_of_nodes(
     "processors",
     "HA guests find an equivalent processor wherever they may be live-migrated",
     "`qm set VMID --cpu x86-64-v2-AES`, or the newest type that all nodes support; it applies after a cold start",
     about="nodes",
 )
-def _processors(observer: Observer) -> Answer:
+def _processors(observer: Observer, nodes: Nodes) -> Answer:
     """After a live migration, a program keeps using the processor features that it found at its start, and crashes
     without them.
 
@@ -63,7 +66,7 @@ def _processors(observer: Observer) -> Answer:
     for sid in sorted({*site.guests.sids} & view.manager.services.keys()):
         home = view.manager.services[sid].node
         if home in able and site.cluster.hardware(sid, home, deadline(READ)).as_its_node:
-            for name in sorted(may.get(sid, able.keys()) & able.keys()):
+            for name in sorted(may.get(sid, able.keys()) & set(nodes.names)):
                 if lacking := sorted(able[home] - able[name]):
                     wrong.append(f"{sid} may use features of {home} that {name} lacks: {', '.join(lacking)}")
     return no("; ".join(wrong)) if wrong else yes("no HA guest uses processor features that another node lacks")

@@ -9,9 +9,10 @@ from __future__ import annotations
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles import bonds, corosync
+from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.readiness.check import check
+from pytest_pveha.readiness.check import check, check_of_nodes
 
 FENCED = 60.0
 """Seconds without quorum after which a node's watchdog resets it (pve-ha-manager, watchdog-mux.c)."""
@@ -50,16 +51,16 @@ def _lost_links(observer: Observer) -> Answer:
     return yes("; ".join(there) or "no node has a bond")
 
 
-@check(
+@check_of_nodes(
     "lacp-rate", "Bonds notice a silent partner in time", "set bond-lacp-rate fast, on the switch too", about="bonds"
 )
-def _partners(observer: Observer) -> Answer:
+def _partners(observer: Observer, nodes: Nodes) -> Answer:
     """Each bond with LACP notices a silent partner before corosync forms a membership without the node."""
     clock = observer.site.clock
     ring = corosync.ring(observer.site.cluster, clock.deadline(READ))
     limit = ring.token + ring.consensus
     late, negotiated, others = [], [], []
-    for node in observer.site.nodes:
+    for node in nodes:
         try:
             node_bonds = bonds.bonds(node, clock.deadline(READ))
         except SiteError as error:

@@ -7,6 +7,7 @@ Ceph would survive it.
 
 from __future__ import annotations
 
+import re
 from ipaddress import ip_address, ip_network
 
 from pytest_pveha.handles.ceph import shell
@@ -51,6 +52,10 @@ every OSD on IPv6, because they only compare IPv4 (common/pick_address.cc, is_ad
 _OLD_KEYS = "AUTH_INSECURE_"
 """Prefix of the checks that ask for newer keys. Since 19.2.6 and 20.2.4 two of them are errors on each cluster that was
 set up earlier, until its keys are changed (CVE-2025-30156)."""
+
+_OUTLASTING = re.compile(r"RECENT_\w*CRASH|PG_NOT_\w*SCRUBBED|\w+_ALERT|TOO_MANY_PGS|POOL_TOO_(?:FEW|MANY)_PGS")
+"""Health checks that needn't be gone after a test: they stay for a day or longer, depend on the date, or are left to
+the autoscaler (Ceph's documentation, Health Checks)."""
 
 UNEVEN = 1.2
 """Maximum ratio between the disks of the largest and the smallest host."""
@@ -124,7 +129,13 @@ def _promise(pool: Pool) -> str:
 # --- findings ---------------------------------------------------------------------------------------------------------
 
 
-@check("ceph-mons", "There are at least three mons, each on its own host", "`pveceph mon create` there", about="ceph")
+@check(
+    "ceph-mons",
+    "There are at least three mons, each on its own host",
+    "`pveceph mon create` there",
+    about="ceph",
+    again=60.0,
+)
 def _mon_hosts(observer: Observer) -> Answer:
     """If two mons share a host, its loss may stop Ceph, whatever the pools promise."""
     placed = observer.site.ceph.daemons(observer.site.nodes.names, observer.site.clock.deadline(READ)).mons
@@ -138,7 +149,7 @@ def _mon_hosts(observer: Observer) -> Answer:
     return yes(f"{count} mons, each on its own host: {', '.join(sorted(placed))}")
 
 
-@check("ceph-managers", "Another manager stands by", "`pveceph mgr create` on another host", about="ceph")
+@check("ceph-managers", "Another manager stands by", "`pveceph mgr create` on another host", about="ceph", again=120.0)
 def _managers(observer: Observer) -> Answer:
     """Without a manager, Ceph's status stops changing and may look healthy for ever."""
     standbys = ceph_map.status(observer).standbys
@@ -147,7 +158,21 @@ def _managers(observer: Observer) -> Answer:
     return yes(f"{standbys} stand by") if standbys else no("there is at most one manager")
 
 
-@check("ceph-complaints", "Ceph reports no problem", "`ceph health detail`, and fix that", about="ceph")
+def _present_complaints(observer: Observer) -> Answer:
+    """Ceph reports no problem other than those that outlast their cause."""
+    status = ceph_map.status(observer)
+    names = [name for name in status.checks if not _OUTLASTING.fullmatch(name)]
+    return no("; ".join(f"{name}: {status.messages.get(name, '')}" for name in names)) if names else yes(status.health)
+
+
+@check(
+    "ceph-complaints",
+    "Ceph reports no problem",
+    "`ceph health detail`, and fix that",
+    about="ceph",
+    again=600.0,
+    ask_again=_present_complaints,
+)
 def _complaints(observer: Observer) -> Answer:
     """Ceph reports no problem, not even one that doesn't block tests: clocks and disks of mons, flags, late scrubs,
     quotas, crashes. Such warnings stay for so long that operators stop noticing them."""
@@ -156,14 +181,16 @@ def _complaints(observer: Observer) -> Answer:
     return no(complaints) if complaints or status.health != "HEALTH_OK" else yes(status.health)
 
 
-@check("ceph-mutes", "No health check is muted", "`ceph health unmute CODE`, if it is over", about="ceph")
+@check("ceph-mutes", "No health check is muted", "`ceph health unmute CODE`, if it is over", about="ceph", again=60.0)
 def _mutes(observer: Observer) -> Answer:
     """A muted check hides the next outage: health stays OK."""
     muted = ceph_map.status(observer).muted
     return no(f"{', '.join(muted)}: muted") if muted else yes("no health check is muted")
 
 
-@check("ceph-room", "No OSD would be near full without the largest failure domain", "add disks", about="ceph")
+@check(
+    "ceph-room", "No OSD would be near full without the largest failure domain", "add disks", about="ceph", again=60.0
+)
 def _room(observer: Observer) -> Answer:
     """After the loss of the largest failure domain and the recovery from it, every OSD is below the nearfull ratio."""
     maps = ceph_map.read(observer)
@@ -188,6 +215,7 @@ def _largest(maps: CephMap) -> list[tuple[str, frozenset[int]]]:
     "Ceph recovers by itself from the loss of its largest failure domain",
     "add a host",
     about="ceph",
+    again=60.0,
 )
 def _spare_place(observer: Observer) -> Answer:
     """With only as many hosts as copies, Ceph can't recover from a host's loss, and the next failure is worse."""

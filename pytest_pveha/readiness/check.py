@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
+from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.answer import Answer
 from pytest_pveha.observe.observer import Observer
 
 Ask = Callable[[Observer], Answer]
+AskNodes = Callable[[Observer, Nodes], Answer]
+
+AFTER_BOOT = 60.0
+"""Seconds in which a check of nodes must pass again after a test in which they booted."""
 
 PARTS: Mapping[str, Callable[[Site], bool]] = {
     **dict.fromkeys(("site", "nodes", "bonds", "homes", "storages"), lambda site: True),
@@ -34,8 +39,12 @@ class Check:
     """The check of the same part, from another file, that runs before this one."""
     again: float = 0.0
     """Seconds after a destructive test in which the check must pass again; 0: it isn't asked then."""
-    after_boot: bool = False
-    """Whether it is only asked again if a node has booted."""
+    ask_again: Ask | None = None
+    """What is asked then, if a test may leave something that ``ask`` objects to."""
+    ask_last: Ask | None = None
+    """What is asked when the run ends, if that is more than after each test."""
+    ask_nodes: AskNodes | None = None
+    """Asks only some nodes. After a test, such a check asks only those that have booted."""
 
 
 REGISTERED: dict[str, dict[str, Check]] = {part: {} for part in PARTS}
@@ -51,7 +60,8 @@ def check(
     about: str = "site",
     after: str = "",
     again: float = 0.0,
-    after_boot: bool = False,
+    ask_again: Ask | None = None,
+    strict_at_end: bool = False,
 ) -> Callable[[Ask], Check]:
     """Register the function below as a readiness check.
 
@@ -64,13 +74,35 @@ def check(
         after: the check of the same part, from another file, that runs before this one.
         again: seconds in which the check must pass again after each destructive test, if a fault can affect it. It
             then costs each test a question or more.
-        after_boot: only a boot can affect it, so it is asked again only if a node has booted.
+        ask_again: what is asked then instead, if a test may leave something that the check objects to.
+        strict_at_end: the check itself must pass again when the run ends, not only ``ask_again``.
     """
 
     def register(ask: Ask) -> Check:
         if name in REGISTERED[about]:
             raise ValueError(f"two readiness checks about {about} are called {name}")
-        REGISTERED[about][name] = Check(name, title, advice, ask, blocks, after, again, after_boot)
+        last = ask if strict_at_end else None
+        REGISTERED[about][name] = Check(name, title, advice, ask, blocks, after, again, ask_again, last)
+        return REGISTERED[about][name]
+
+    return register
+
+
+def check_of_nodes(
+    name: str, title: str, advice: str, *, blocks: bool = False, about: str = "site", after: str = ""
+) -> Callable[[AskNodes], Check]:
+    """Register the function below as a check of something that a node's boot can change; see ``check``.
+
+    The function gets the nodes to ask: all at first, after a test those that booted, and the rest when the run ends.
+    """
+
+    def register(ask: AskNodes) -> Check:
+        def of_all(observer: Observer) -> Answer:
+            return ask(observer, observer.site.nodes)
+
+        of_all.__module__ = ask.__module__  # checks run in the order of their files
+        made = check(name, title, advice, blocks=blocks, about=about, after=after, again=AFTER_BOOT)(of_all)
+        REGISTERED[about][name] = replace(made, ask_nodes=ask)
         return REGISTERED[about][name]
 
     return register

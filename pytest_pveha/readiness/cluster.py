@@ -6,6 +6,7 @@ from ipaddress import ip_address
 
 from pytest_pveha.handles import corosync
 from pytest_pveha.handles.cluster import FRESH
+from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.ha_homes import kept_away, strangers
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, yes
 from pytest_pveha.observe.clocks import wrong_clock
@@ -14,7 +15,7 @@ from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.sampler import Probe, asked_once
 from pytest_pveha.observe.slow_probes import slow_probes
 from pytest_pveha.observe.streaks import PLAINLY
-from pytest_pveha.readiness.check import check
+from pytest_pveha.readiness.check import check, check_of_nodes
 
 CLOCK = 1.0
 """Seconds by which a node's clock may differ from ours. Node clocks decide the age of locks and statuses."""
@@ -82,22 +83,20 @@ def _themselves(observer: Observer) -> Answer:
     return no("; ".join(cloned)) if cloned else yes("each has its own name and machine id")
 
 
-@check(
+@check_of_nodes(
     "own-names",
     "Each node resolves its own name to an address that others reach",
     "`getent ahosts NODE` there; its address and name belong into its /etc/hosts, not behind 127.0.1.1",
     blocks=True,
-    again=60.0,
-    after_boot=True,
 )
-def _own_names(observer: Observer) -> Answer:
+def _own_names(observer: Observer, nodes: Nodes) -> Answer:
     """pmxcfs doesn't start on a node whose own name only resolves to loopback addresses. Such a node keeps running
     until its next boot and then can't rejoin the cluster (pmxcfs.c, lookup_node_ip)."""
     site = observer.site
     if not site.cluster.proxmox:
         return not_there()
     lost = []
-    for node in site.nodes:
+    for node in nodes:
         addresses = node.named_at(site.clock.deadline(READ))
         if all(ip_address(address).is_loopback for address in addresses):
             lost.append(f"{node.name} resolves its own name to {', '.join(sorted(addresses)) or 'nothing'}")
@@ -126,7 +125,13 @@ def _quorate(observer: Observer) -> Answer:
     return whole
 
 
-@check("master", "There is a live CRM master", "`ha-manager status`; restart pve-ha-crm where it hangs", blocks=True)
+@check(
+    "master",
+    "There is a live CRM master",
+    "`ha-manager status`; restart pve-ha-crm where it hangs",
+    blocks=True,
+    again=180.0,
+)
 def _master(observer: Observer) -> Answer:
     view = observer.look()
     if view.manager is None:
@@ -141,7 +146,9 @@ def _master(observer: Observer) -> Answer:
     return yes(f"master {view.manager.master}")
 
 
-@check("lrms", "Every LRM is alive", "`ha-manager status`; leave maintenance, restart pve-ha-lrm", blocks=True)
+@check(
+    "lrms", "Every LRM is alive", "`ha-manager status`; leave maintenance, restart pve-ha-lrm", blocks=True, again=180.0
+)
 def _lrms(observer: Observer) -> Answer:
     view = observer.look()
     if view.manager is None:
@@ -349,22 +356,20 @@ def _links(observer: Observer) -> Answer:
     return no(f"down: {'; '.join(down)}") if down else yes("every link of every node is up")
 
 
-@check(
+@check_of_nodes(
     "times",
     "Every corosync runs with the cluster's token and consensus",
     "compare /etc/corosync/corosync.conf there with /etc/pve/corosync.conf; `corosync-cfgtool -R` loads it",
     blocks=True,
-    again=60.0,
-    after_boot=True,
 )
-def _times(observer: Observer) -> Answer:
+def _times(observer: Observer, nodes: Nodes) -> Answer:
     """All time limits of a cut follow from these values. A node with a longer token timeout than the others stays
     quorate for longer, so its watchdog may fire after its guests were started on other nodes."""
     site, deadline = observer.site, observer.site.clock.deadline
     ring = corosync.ring(site.cluster, deadline(READ))
     wanted = (ring.token, ring.consensus)
     other = []
-    for node in site.nodes:
+    for node in nodes:
         runs = corosync.times(node, deadline(READ))
         if any(abs(is_ - want) > MILLISECOND for is_, want in zip(runs, wanted, strict=True)):
             other.append(f"{node.name} runs with token {runs[0]:g} s, consensus {runs[1]:g} s")

@@ -11,23 +11,22 @@ from collections.abc import Iterator
 from functools import cache
 
 from pytest_pveha.handles import guest_paths, guest_process, storages
+from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.guest_devices import Hardware
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.storages import PATIENT
-from pytest_pveha.readiness.check import check
+from pytest_pveha.readiness.check import check_of_nodes
 
 
-@check(
+@check_of_nodes(
     "needs",
     "HA guests find everything else that they need wherever they may run",
     "provide it there (`ip -br link` shows cards without a link); or name the nodes that have it in a strict HA rule",
     blocks=True,
     after="disks",
-    again=60.0,
-    after_boot=True,
 )
-def needs(observer: Observer) -> Answer:
+def needs(observer: Observer, nodes: Nodes) -> Answer:
     """HA starts a guest on any node that its rules allow, without checking what else the guest needs there."""
     site, deadline = observer.site, observer.site.clock.deadline
     view = observer.look()
@@ -105,13 +104,13 @@ def needs(observer: Observer) -> Answer:
         untold += [
             f"{mapping_name} of {guest.sid} isn't visible to our token (Mapping.Audit)" for mapping_name in hidden
         ]
-        nodes = may.get(guest.sid, frozenset(site.nodes.names)) & frozenset(site.nodes.names)
+        allowed = may.get(guest.sid, frozenset(site.nodes.names)) & frozenset(site.nodes.names)
         wrong += [
             f"{guest.sid} keeps data in {folder.path} ({folder.setting}), on a disk of {service.node}"
             for folder in hardware.paths
-            if folder.data and nodes - {service.node} and own_data(service.node, folder.path)
+            if folder.data and allowed - {service.node} and own_data(service.node, folder.path)
         ]
-        for name in sorted(nodes):
+        for name in sorted(allowed.intersection(nodes.names)):
             if short := list(lacking(hardware, name, service.node)):
                 wrong.append(f"{guest.sid} needs {' and '.join(short)}, missing on {name}")
     if wrong:

@@ -7,12 +7,13 @@ from __future__ import annotations
 
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles import migration
+from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, yes
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.readiness.check import check
+from pytest_pveha.readiness.check import check_of_nodes
 
 
-@check(
+@check_of_nodes(
     "migration",
     "Each node can migrate guests to each other node",
     "`pvecm updatecerts` on the node whose key is unknown; `migration` in datacenter.cfg, and that network's cables; "
@@ -20,8 +21,11 @@ from pytest_pveha.readiness.check import check
     blocks=True,
     after="needs",
 )
-def ways(observer: Observer) -> Answer:
-    """HA chooses the nodes of a migration, so an old key or an unplugged cable is only noticed when it matters."""
+def ways(observer: Observer, nodes: Nodes) -> Answer:
+    """HA chooses the nodes of a migration, so an old key or an unplugged cable is only noticed when it matters.
+
+    Tries the ways from and to these nodes.
+    """
     site, deadline = observer.site, observer.site.clock.deadline
     if not site.cluster.proxmox:
         return not_there()
@@ -37,7 +41,7 @@ def ways(observer: Observer) -> Answer:
         if at is None:
             return cant_tell(f"the cluster doesn't list an address of {other.name}")
         by_file = migration.known_by_file(other, deadline(READ))
-        for node in site.nodes - {other}:
+        for node in (site.nodes if other.name in nodes else nodes) - {other}:
             if why := migration.refused(node, other.name, at, deadline(READ), by_file=by_file):
                 wrong.append(f"{node.name} to {other.name} ({at}): {why}")
     return no("; ".join(wrong)) if wrong else yes(f"each of {len(site.nodes)} nodes can log in to each other")

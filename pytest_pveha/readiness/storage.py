@@ -12,13 +12,14 @@ from dataclasses import dataclass
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.handles import access, storages
+from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.guest_devices import Drive
 from pytest_pveha.handles.replication import Job, Status
 from pytest_pveha.handles.storages import HOLDS_GUESTS, Defined, Found
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, yes
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.storages import PATIENT
-from pytest_pveha.readiness.check import check
+from pytest_pveha.readiness.check import check, check_of_nodes
 
 FULL = 0.9
 """Share from which a storage counts as nearly full: thin volumes grow silently, and ZFS needs free space to work."""
@@ -26,18 +27,22 @@ FULL = 0.9
 KEEPS = HOLDS_GUESTS | {"backup"}
 """Content types of storages that must not be full."""
 
+RETRIED = 20 * 60.0
+"""Seconds in which a replication job must succeed after a test. It is tried again 5, 10 and 15 minutes after its first
+three failures, but not while its target is away (pve-guest-common 6.0, ReplicationState.pm, job_status)."""
+
 SHOWN = 4
 """Maximum number of problems in an answer."""
 
 
-@check(
+@check_of_nodes(
     "disks",
     "HA guests can start on every node that may run them",
     "move the disk to a shared storage, or replicate it to each node that HA's rules allow; eject the medium, map the "
     "device",
     blocks=True,
 )
-def disks(observer: Observer) -> Answer:
+def disks(observer: Observer, nodes: Nodes) -> Answer:
     """Every disk and medium of an HA guest is replicated, or on a storage that every node has, and the guest uses no
     device of its node.
 
@@ -57,7 +62,7 @@ def disks(observer: Observer) -> Answer:
         service = view.manager.services.get(guest.sid)
         if service is None:
             continue
-        nodes = may.get(guest.sid, there) & there
+        allowed = may.get(guest.sid, there) & there
         hardware = site.cluster.hardware(guest.sid, service.node, deadline(READ))
         wrong += [f"{guest.sid} has a device of {service.node} ({device})" for device in hardware.devices]
         for drive in hardware.drives:
@@ -80,12 +85,13 @@ def disks(observer: Observer) -> Answer:
             if storage.replicable and not drive.medium:
                 jobs = site.replication.jobs(deadline(READ)) if jobs is None else jobs
                 mine = [job for job in jobs.values() if guest.sid.endswith(f":{job.vmid}")]
-                wrong += _unreplicated(guest.sid, drive, mine, nodes - {service.node})
+                wrong += _unreplicated(guest.sid, drive, mine, allowed - {service.node})
             elif not (storage.shared or drive.made_anew):
                 what = "holds an image on" if drive.medium else "is on"
                 wrong.append(f"{guest.sid} {drive.key} {what} {storage.name}, which is local to each node")
             else:
-                shared.append(_Shared(f"{guest.sid} {drive.key} is on", drive.volume, storage, nodes))
+                asked = allowed.intersection(nodes.names)
+                shared.append(_Shared(f"{guest.sid} {drive.key} is on", drive.volume, storage, asked))
     wrong += _not_everywhere(observer, shared)
     if wrong:
         more = f"; and {len(wrong) - SHOWN} more" if len(wrong) > SHOWN else ""
@@ -153,9 +159,26 @@ def _unreplicated(sid: str, drive: Drive, jobs: list[Job], others: frozenset[str
         yield f"HA may start {sid} on {', '.join(bare)}, without a replica of its {drive.key} there"
 
 
-@check("replicas", "Replicas are as fresh as promised", "`pvesr status` on the guest's node", blocks=True)
+def _replicas_recover(observer: Observer) -> Answer:
+    """A job whose target was away has failed once. The next test needn't wait for its retry if its replica is fresh."""
+    return _replicas(observer, failures=1)
+
+
+@check(
+    "replicas",
+    "Replicas are as fresh as promised",
+    "`pvesr status` on the guest's node",
+    blocks=True,
+    again=RETRIED,
+    ask_again=_replicas_recover,
+    strict_at_end=True,
+)
 def replicas(observer: Observer) -> Answer:
     """The check ``disks`` covers whether the replicas are on the right nodes."""
+    return _replicas(observer, failures=0)
+
+
+def _replicas(observer: Observer, failures: int) -> Answer:
     site, deadline = observer.site, observer.site.clock.deadline
     if site.replica_age is None:
         return yes("the inventory has no replication block")
@@ -181,14 +204,14 @@ def replicas(observer: Observer) -> Answer:
             return cant_tell(
                 f"our API token may not see the replication of {sid}; {access.grant([(guest, 'VM.Audit')])}"
             )
-        wrong += _troubles(sid, mine, now, site.replica_age)
+        wrong += _troubles(sid, mine, now, site.replica_age, failures)
     if wrong:
         more = f"; and {len(wrong) - SHOWN} more" if len(wrong) > SHOWN else ""
         return no("; ".join(wrong[:SHOWN]) + more)
     return yes(f"{len(wanted)} guests have replicas no older than {site.replica_age:g} s")
 
 
-def _troubles(sid: str, jobs: list[Status], now: float, oldest: float) -> Iterator[str]:
+def _troubles(sid: str, jobs: list[Status], now: float, oldest: float, failures: int) -> Iterator[str]:
     if not jobs:
         yield f"{sid} has no replication job on its node"
     for job in jobs:
@@ -196,7 +219,7 @@ def _troubles(sid: str, jobs: list[Status], now: float, oldest: float) -> Iterat
             yield f"job {job.id} is switched off"
         elif not job.last_sync:
             yield f"job {job.id} has never succeeded"
-        elif job.fail_count:
+        elif job.fail_count > failures:
             yield f"job {job.id} has failed {job.fail_count} times: {job.error[:100] or 'it does not say why'}"
         elif now - job.last_sync > oldest:
             yield f"job {job.id} last succeeded {now - job.last_sync:.0f} s ago, and the limit is {oldest:g} s"
@@ -207,6 +230,7 @@ def _troubles(sid: str, jobs: list[Status], now: float, oldest: float) -> Iterat
     "No storage for guests or their backups is nearly full",
     "remove old snapshots and backups, trim the guests' disks (`discard=on`, `fstrim`), or add disks",
     about="storages",
+    again=60.0,
 )
 def room(observer: Observer) -> Answer:
     """A guest stops at its next write to a full storage, and replication and backups to it fail. ``local`` is the

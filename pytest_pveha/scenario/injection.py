@@ -54,6 +54,7 @@ class Injection:
         allow: raises UnsafeTarget if the test may not inject the fault on that target.
         interlock: raises PreflightRefused if the site would not survive that loss beside what is lost already.
         announce: tells people which nodes the fault takes away.
+        before_heal: looks at the site when the test is done with a fault, which is still in force.
     """
 
     def __init__(
@@ -65,6 +66,7 @@ class Injection:
         allow: Callable[[Fault, str], None],
         interlock: Callable[[Reach, Sequence[Reach]], SiteSurvey],
         announce: Callable[[Fault], None] = lambda fault: None,
+        before_heal: Callable[[], None] = lambda: None,
     ) -> None:
         self._observer = observer
         self._watch = watch
@@ -73,6 +75,7 @@ class Injection:
         self._allow = allow
         self._interlock = interlock
         self._announce = announce
+        self._before_heal = before_heal
         self._count = 0
         self.victims: set[str] = set()
         """Nodes that were meant to die."""
@@ -120,7 +123,8 @@ class Injection:
         changes = ring.settles if fault.reach.costs_membership else 0.0
         news = fault.news.made_on(victims, majority=majority, changes=changes)
         self._watch.for_every_rule()
-        with self._watch.closely(victims), self.explained.by_fault(news):
+        may_reset = fault.may_reset or bool(fault.reach.nodes) or fault.reach.site_wide
+        with self._watch.closely(victims), self.explained.by_fault(news, may_reset=may_reset):
             try:
                 if fault.family in CUTS and (len(fault.reach.nodes) > 1 or fault.reach.site_wide):
                     self._try_first(trial or make, f"{name}-trial", unattended=fault.reach.quorum.intended)
@@ -130,6 +134,7 @@ class Injection:
                     yield
                     note_fences(observer, victims)
                     logs.note()
+                    self._before_heal()
             except WrongMachine as hit:  # the operator took these nodes down, not the cluster
                 self.victims.update(hit.nodes)
                 self.explained.add(fault.news.made_on(hit.nodes, majority=majority, changes=ring.settles))

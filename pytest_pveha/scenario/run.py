@@ -480,6 +480,8 @@ class Run:
         """
         journal = self.journal
         with contextlib.suppress(PvehaError), self.clock.shielded():
+            in_order = self._as_before is not None and exit_reason == "finished" and not self.over
+            ready, news = self._as_before.checks.at_the_end(patient=in_order) if self._as_before else (yes(""), yes(""))
             left = with_settings(self.observer, patiently(self.observer))
             requested = self.observer.requested
             meant = as_people_left_it(self.observer, self.found, left)
@@ -494,9 +496,9 @@ class Run:
             rows["differences"] += configured.lost
             rows["surroundings"] += [f"by somebody else: {row}" for row in configured.theirs]
             rows["surroundings"] += configured.unexplained
-            if self._as_before and (ready := self._as_before.ready(self.observer, at_once=True)).verdict == "no":
-                rows["differences"].append(ready.saw)
-            journal.write("snapshot", {"as": "left", "site": left.to_json(), **rows})
+            rows["differences"] += [ready.saw] * (ready.verdict == "no")
+            judged = {"ready": {"answer": news.verdict, "saw": news.saw}} if in_order else {}
+            journal.write("snapshot", {"as": "left", "site": left.to_json(), **rows, **judged})
         times: dict[str, Any] = {"waited": self.observer.waited, "watched": self.observer.watched}
         try:
             if exit_reason == "finished" and (why := self._stopped or self._simulator_fails()):

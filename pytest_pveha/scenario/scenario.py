@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from typing import Any, TypeVar
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import CantTell, HealFailed, NotMet, NotThere, SiteError
+from pytest_pveha.errors import CantTell, EvidenceError, HealFailed, NotMet, NotThere, SiteError
 from pytest_pveha.faults.dead_man import Keeping
 from pytest_pveha.faults.fault import Fault, Reach
 from pytest_pveha.faults.interlock import SiteSurvey
@@ -40,7 +40,7 @@ from pytest_pveha.scenario.claims import Claims
 from pytest_pveha.scenario.injection import Injection
 from pytest_pveha.scenario.objectives import WITHOUT_QUORUM, Objective, Objectives
 from pytest_pveha.scenario.site_ceph import need_data_without
-from pytest_pveha.scenario.watch import BEFORE_FAULT, Watch
+from pytest_pveha.scenario.watch import Watch
 
 CALMLY, CLOSELY = 5.0, 2.0
 """Seconds between two looks while a test lets time pass; the second in a cut whose first seconds count."""
@@ -90,7 +90,10 @@ class Scenario:
         self._left_changed = False
         self._session = Session(observer, register, keeping)
         self._watch = Watch(observer, keeping.run, before, objectives)
-        self._injection = Injection(observer, self._watch, self._session, keeping, allow, interlock, announce)
+        self._injection = Injection(
+            observer, self._watch, self._session, keeping, allow, interlock, announce, self._examine_guests
+        )
+        self._not_the_same: dict[str, Answer] = {}
         self._claims = Claims(observer, begin=self._watch.mark)
         self._held = ExitStack()
 
@@ -221,7 +224,7 @@ class Scenario:
     def one_by_one(self, things: Iterable[Thing], step: Callable[[Thing], None]) -> None:
         """Take the step for one thing after the other, and probe fast until the last one is done."""
         with self._watch.fast():
-            self._clock.sleep(BEFORE_FAULT)
+            self._watch.take_baseline()
             for thing in things:
                 step(thing)
 
@@ -341,12 +344,18 @@ class Scenario:
                         line = {"audit": "canaries", "answer": "cant_tell", "saw": "; ".join(left)}
                         self._observer.write("audit", line)
 
+    def _examine_guests(self) -> None:
+        """Remember what is wrong with guests where they are now. It may not show once they are home again."""
+        self._watch.failed_requests()
+        if self._as_before is not None:
+            self._not_the_same |= self._as_before.elsewhere(self.before, but=self._not_the_same)
+
     def _heal(self) -> None:
         try:
             with self._clock.shielded(), self._observer.undeterred():
                 self._watch.ledger.stop()
                 if self._session.touched:  # else every difference is the work of others
-                    failed = self._as_before.failed_elsewhere(self._observer, self.before) if self._as_before else {}
+                    self._examine_guests()
                     heal_site(self._observer, self._found, self._settle)
                     if unhealed := self._session.unhealed:
                         raise HealFailed(
@@ -357,21 +366,24 @@ class Scenario:
                     self._register.closed()
                     answers: dict[str, Answer] = {}
                     if self._as_before is not None:
-                        answers["ready"] = self._as_before.ready(self._observer)
+                        answers["ready"] = self._as_before.checks.after_test()
                     if any(guest.canary for guest in self._site.guests):
                         answers["canaries_write"] = self._watch.ledger.write_again()
                     scene = self._scene()
                     answers |= {invariant.name: answer for invariant, answer in audit(scene)}
                     if self._as_before is not None:
-                        answers["same_guests"] = self._as_before.guests(scene, failed)
+                        found = self._not_the_same, self._watch.failed_requests()
+                        answers["same_guests"] = self._as_before.guests(scene, *found)
                     for name, answer in answers.items():
                         self._write_audit(name, answer)
-                    self._watch.note_tasks()
                     self._left_changed = any(
                         name in answers and answers[name].verdict != "yes" for name in ("ready", "configuration")
                     )
         finally:
             with self._clock.shielded():
+                if self._session.touched:
+                    with suppress(EvidenceError):  # the run ends for that anyway
+                        self._watch.note_tasks()
                 self._watch.stop()
             self._injection.explained.stop()
             self._session.close()

@@ -6,26 +6,35 @@ from collections.abc import Collection, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 
-from pytest_pveha.errors import UsageError
+from pytest_pveha.clock import SECOND
+from pytest_pveha.errors import SiteError, UsageError
 from pytest_pveha.handles.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.node import Node
+from pytest_pveha.judge.measures.slowness import ENOUGH
+from pytest_pveha.observe.answer import Answer
 from pytest_pveha.observe.arbiters import MonWitness
 from pytest_pveha.observe.audits import CLUSTER
 from pytest_pveha.observe.canary_writes import Ledger
 from pytest_pveha.observe.ceph_witness import CephWitness
 from pytest_pveha.observe.cluster_tasks import ClusterTasks
 from pytest_pveha.observe.guest_processes import GuestProcesses
-from pytest_pveha.observe.guest_reboots import GuestReboots
-from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.sampler import Probe
 from pytest_pveha.observe.sampling import sampler
 from pytest_pveha.observe.slow_probes import SlowProbes, slow_probes
 from pytest_pveha.observe.snapshot import Snapshot
+from pytest_pveha.observe.vm_counters import VmCounters
 from pytest_pveha.observe.witness import Witness
 from pytest_pveha.scenario.objectives import Objectives
 
-BEFORE_FAULT = 10.0
-"""Seconds of fast probing before a fault, so that the time before it is as well known as the time after it."""
+BEFORE_FAULT = 5.0
+"""Least seconds of fast probing before a test's first fault. The slowest probe is asked twice in that time."""
+
+AGAIN = 2.0
+"""Seconds before a later fault of the same test, in which the probes become fast again."""
+
+CANARIES_WRITE = 8 * SECOND
+"""Nanoseconds for which canaries write before a fault: enough for 30 writes, even if only four succeed in a second."""
 
 
 class Watch:
@@ -40,9 +49,12 @@ class Watch:
         self._witnesses: list[Witness | CephWitness | MonWitness] = []
         self._before, self._objectives = before, objectives
         self._guest_processes: GuestProcesses | None = None
-        self._guest_reboots: GuestReboots | None = None
+        self._vm_counters: VmCounters | None = None
         self._tasks = ClusterTasks(observer)
         self._all_canaries = False
+        self._has_baseline = False
+        self._writing_since: int | None = None
+        """When the last canary that the test watches began to write (mono ns)."""
         self._depth = 0
         self.ledger = Ledger(observer, run)
         """What the canaries write."""
@@ -63,7 +75,8 @@ class Watch:
                 nodes = [subject] if isinstance(subject, Node) else list(subject)
                 probes += [probe for node in nodes for probe in _node_probes(node)]
         self._sampler.watch([*(probe for guest in guests for probe in _guest_probes(guest)), *probes])
-        self.ledger.start(guests)
+        if self.ledger.start(guests):
+            self._writing_since = self._observer.site.clock.now().mono
         self._slow_probes.watch(probe for guest in guests for probe in slow_probes(self._observer, guest))
 
     def add_witness(self, witness: Witness | CephWitness | MonWitness) -> None:
@@ -81,11 +94,17 @@ class Watch:
         nodes = site.nodes
         rto = {guest.sid: objectives.rto.of(guest) for guest in site.guests}
         stall = {guest.sid: objectives.write_stall.of(guest) for guest in site.guests if site.has_ceph}
+        canaries = [guest for guest in site.guests if guest.canary]
+        replicated = self._replicated(canaries)
         scene = {
             "nodes": list(nodes.names),
             "guests": {
                 sid: {"was": was, "ha": sid in self._before.services, "rto": rto.get(sid), "stall": stall.get(sid)}
                 for sid, was in sorted(self._before.guests.items())
+            },
+            "canaries": {
+                guest.sid: {"stall": objectives.write_stall.of(guest), "replicated": guest.sid in replicated}
+                for guest in canaries
             },
             "slowdown": objectives.slowdown,
             "settle": objectives.settle,
@@ -94,9 +113,25 @@ class Watch:
         self._observer.write("scene", scene)
         others = [guest for guest in self._observer.site.guests if guest.probes]
         self._sampler.watch([replace(probe, slow=True) for guest in others for probe in _guest_probes(guest)])
+        self._slow_probes.watch(probe for guest in site.guests for probe in slow_probes(self._observer, guest))
+        self.ledger.start(guest for guest in canaries if self._before.guests.get(guest.sid, "").startswith("running@"))
         self._guest_processes = GuestProcesses(self._observer, nodes)
-        self._guest_reboots = GuestReboots(self._observer)
+        self._vm_counters = VmCounters(self._observer)
         self._observer.add_listener(self._tasks)
+
+    def _replicated(self, guests: Collection[Guest]) -> set[str]:
+        """Return those of the guests that may start from a replica; all of them if the cluster doesn't say."""
+        site = self._observer.site
+        try:
+            jobs = site.replication.jobs(site.clock.deadline(READ)).values() if guests else ()
+        except SiteError:
+            return {guest.sid for guest in guests}
+        numbers = {str(job.vmid) for job in jobs}
+        return {guest.sid for guest in guests if guest.sid in site.replicated or guest.sid.partition(":")[2] in numbers}
+
+    def failed_requests(self) -> dict[str, Answer]:
+        """Return the VMs whose disk requests have failed since the first fault."""
+        return {} if self._vm_counters is None else self._vm_counters.failed()
 
     def note_tasks(self) -> None:
         """Write which tasks the cluster ran during the test."""
@@ -118,6 +153,14 @@ class Watch:
             if not self._depth:
                 self._sampler.slow()
 
+    def take_baseline(self) -> None:
+        """Wait until there are enough answers and writes to compare those after a fault with. Call it in ``fast``."""
+        site = self._observer.site
+        site.clock.sleep(AGAIN if self._has_baseline else max(BEFORE_FAULT, ENOUGH / site.probes_per_second + 1))
+        self._has_baseline = True
+        if self._writing_since is not None:
+            site.clock.sleep_until(self._writing_since + CANARIES_WRITE)
+
     @contextmanager
     def closely(self, victims: Collection[str]) -> Iterator[None]:
         """While open, a fault of these victims is prepared, in force, or being healed.
@@ -130,7 +173,7 @@ class Watch:
         try:
             with self.fast():
                 if outermost:  # else the probes have been fast for long
-                    self._observer.site.clock.sleep(BEFORE_FAULT)
+                    self.take_baseline()
                     self.mark()
                 yield
         finally:
@@ -149,8 +192,8 @@ class Watch:
             stopping.callback(self._slow_probes.stop)
             if self._guest_processes is not None:
                 stopping.callback(self._guest_processes.stop)
-            if self._guest_reboots is not None:
-                stopping.callback(self._guest_reboots.stop)
+            if self._vm_counters is not None:
+                stopping.callback(self._vm_counters.stop)
         self._observer.guest_answers.end()
 
 

@@ -6,6 +6,7 @@ import os
 import shutil
 import subprocess
 from collections.abc import Callable, Iterator
+from contextlib import nullcontext
 from dataclasses import dataclass, field
 from itertools import pairwise
 from pathlib import Path
@@ -192,7 +193,9 @@ class Bench:
             guests=SimpleNamespace(sids=("vm:101",)),
             cluster=SimpleNamespace(guests=lambda deadline: {"vm:101": SimpleNamespace(node="pve1")}),
         )
-        observer: Any = SimpleNamespace(site=site, write=lambda kind, data: self.lines.append(data))
+        observer: Any = SimpleNamespace(
+            site=site, write=lambda kind, data: self.lines.append(data), waiting=nullcontext
+        )
         self.ledger = Ledger(observer, RUN)
         self.place = folder / f"{TAG}{RUN}"
         self.ledger.closely()

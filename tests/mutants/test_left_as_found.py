@@ -108,6 +108,18 @@ def test_pools_that_accept_writes_with_one_copy_are_named() -> None:
     assert "pool ceph-vm: min_size: 2 → 1" in outcome.test("other-1")["reason"]
 
 
+@pytest.mark.proof
+def test_what_no_test_asked_is_found_when_the_run_ends() -> None:
+    """`hardware-clock-jumps-on-a-bystander`: only the node that booted is asked after the test, the others later."""
+    outcome, _ = played(defects=["hardware-clock-jumps-on-a-bystander"])
+    verdicts = {test["id"]: test for test in outcome.verdict["tests"]}
+    assert outcome.test("other-1")["verdict"] == "accepted", outcome.output
+    assert (outcome.verdict["verdict"], verdicts["end"]["verdict"], outcome.exit_code) == ("rejected", "rejected", 1)
+    assert "pve3: its hardware clock is 3600 s slow" in verdicts["end"]["reason"]
+    assert "pve3: its hardware clock is" in outcome.output
+    assert "pve3: its hardware clock is" in (outcome.folder / "report.html").read_text()
+
+
 def test_a_guest_that_the_run_had_to_start_is_told() -> None:
     """It is not started with its node: the test is accepted, and verdict and terminal say who started it."""
     outcome, _ = played(guests=[{"id": "vm:107", "node": "pve1", "ha": False, "onboot": False}])

@@ -83,7 +83,7 @@ TOGETHER = (
     ("replication-never-ran", "replica-on-wrong-node"),
     ("replication-failing", "disk-not-replicated"),
     ("backup-unverified", "restored-content-differs"),
-    ("recovered-guest-dies-again", "bystander-is-restarted"),
+    ("recovered-guest-dies-again", "bystander-is-silent"),
     ("writes-acknowledged-too-early", "returned-node-starts-its-guest-too"),
 )
 """What doesn't hide each other: every test run plants each of these rows on one site, the proof each defect alone."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import nullcontext
 from dataclasses import replace
 from itertools import pairwise
 from types import SimpleNamespace
@@ -260,7 +261,9 @@ class Read:
             inside=lambda sid, node: self,
             cluster=SimpleNamespace(guests=lambda deadline: {"vm:101": SimpleNamespace(node=self.node)}),
         )
-        observer: Any = SimpleNamespace(site=site, write=lambda kind, data: self.lines.append(data))
+        observer: Any = SimpleNamespace(
+            site=site, write=lambda kind, data: self.lines.append(data), waiting=nullcontext
+        )
         self.sid = "vm:101"
         self.reader = Reader(observer, Canary("vm:101", "gold", None, (), canary=True), "0a1b2c3d", Pace())
 

@@ -1,46 +1,63 @@
-"""What held before the first fault must hold again after each test: readiness checks, and the guests' disks."""
-
-from __future__ import annotations
+"""Guests must be the same during and after each test as before the first fault."""
 
 from types import SimpleNamespace
-from typing import cast
 
 import pytest
 
 from pytest_pveha.clock import LiveClock
-from pytest_pveha.observe.answer import no, yes
-from pytest_pveha.observe.observer import Observer
+from pytest_pveha.handles.guest import Guest, Guests
+from pytest_pveha.observe.answer import cant_tell, no, yes
+from pytest_pveha.observe.same_guest import Marks
 from pytest_pveha.observe.snapshot import Snapshot
-from pytest_pveha.readiness.check import Check
 from pytest_pveha.scenario import as_before
 
-
-@pytest.mark.parametrize(("after_boot", "boot", "verdict"), [(False, "a", "no"), (True, "a", "yes"), (True, "b", "no")])
-def test_what_only_a_boot_changes_is_asked_after_a_boot(
-    after_boot: bool, boot: str, verdict: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Other checks are asked after every test. One that failed is asked until it passes."""
-    check = Check("broken", "It works", "", lambda observer: yes(""), again=60.0, after_boot=after_boot)
-    monkeypatch.setattr(as_before, "passing", lambda observer: [check])
-    monkeypatch.setattr(as_before, "pass_again", lambda observer, checks, at_once: no("") if checks else yes(""))
-    monkeypatch.setattr(as_before.same_guest, "read_marks", lambda observer: {})
-    seen = {"boot_id/n1": "a"}
-    site = SimpleNamespace(clock=LiveClock(), nodes=SimpleNamespace(names=("n1",)))
-    observer = cast("Observer", SimpleNamespace(site=site, last=seen.get))
-    before = as_before.AsBefore(observer)
-    seen["boot_id/n1"] = boot
-    assert [before.ready(observer).verdict for _ in range(2)] == [verdict] * 2
+HOME = {"vm:101": "n1", "vm:102": "n1"}
+BEFORE = Snapshot("c", True, {}, dict.fromkeys(HOME, "started@n1"), {}, {})
+OTHER = no("it shows another page")
 
 
-def test_failed_disk_requests_are_read_before_a_guest_goes_home(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Only of VMs on another node: the QEMU of the others counts since before the test."""
-    monkeypatch.setattr(as_before, "passing", lambda observer: [])
-    monkeypatch.setattr(as_before.same_guest, "read_marks", lambda observer: {})
+@pytest.fixture
+def site(monkeypatch):
+    """Two guests, of which HA has moved the first. ``answers`` has what each says on a node, if it isn't the same."""
+    state = SimpleNamespace(answers={}, read=[])
+
+    def read_marks(observer, guests):
+        state.read.append([guest.sid for guest in guests])
+        return {guest.sid: Marks() for guest in guests}
+
+    def compare(observer, guest, node, marks):
+        return state.answers.get((guest.sid, node), yes(""))
+
+    monkeypatch.setattr(as_before, "Again", lambda observer: None)
+    monkeypatch.setattr(as_before, "wait_until", lambda *_, **__: None)
+    monkeypatch.setattr(as_before.same_guest, "read_marks", read_marks)
+    monkeypatch.setattr(as_before.same_guest, "compare", compare)
+    guests = Guests(Guest(sid, "gold", None, ()) for sid in HOME)
     seen = {"service/vm:101": "started@n2", "service/vm:102": "started@n1"}
-    cluster = SimpleNamespace(proxmox=True, failed_requests=lambda sid, node, deadline: 7)
-    nodes, guests = SimpleNamespace(names=()), SimpleNamespace(sids=("vm:101", "vm:102"))
-    site = SimpleNamespace(clock=LiveClock(), cluster=cluster, nodes=nodes, guests=guests)
-    observer = cast("Observer", SimpleNamespace(site=site, last=seen.get))
-    before = Snapshot("c", True, {}, dict.fromkeys(guests.sids, "started@n1"), {}, {})
-    failed = as_before.AsBefore(observer).failed_elsewhere(observer, before)
-    assert failed == {"vm:101": no("7 requests to its disks have failed on n2")}
+    observer = SimpleNamespace(
+        site=SimpleNamespace(clock=LiveClock(), guests=guests), last=seen.get, write=lambda kind, data: None
+    )
+    state.before = as_before.AsBefore(observer)
+    state.scene = SimpleNamespace(running=lambda: HOME, restarted=lambda: {"vm:101": "n1"})
+    return state
+
+
+def test_a_guest_must_be_the_same_on_the_node_that_took_it_over(site):
+    """That it is the same at home again doesn't help in an outage."""
+    site.answers["vm:101", "n2"] = OTHER
+    elsewhere = site.before.elsewhere(BEFORE, but=())
+    assert site.before.guests(site.scene, elsewhere) == no("vm:101: on n2 it shows another page")
+
+
+def test_a_guest_that_is_still_starting_is_not_another_one(site):
+    """Its outage is measured."""
+    site.answers["vm:101", "n2"] = cant_tell("it doesn't answer")
+    assert site.before.elsewhere(BEFORE, but=()) == {}
+
+
+def test_a_guest_that_changes_without_a_restart_leaves_one_test_open(site):
+    """Its owners may have deployed something, so its marks are read anew."""
+    site.answers["vm:102", "n1"] = OTHER
+    answer = site.before.guests(site.scene)
+    assert answer == cant_tell("vm:102: it shows another page; it kept running, so its owners may have done that")
+    assert site.read[1:] == [["vm:102"]]

@@ -117,12 +117,8 @@ def lost(port: str, pinned: str = "", udev: str = "ID_NET_NAME_ONBOARD=eno1\n") 
 
     def run(line: str, **_: object) -> CommandResult:
         now = LiveClock().now()
-        text = (
-            f"auto vmbr0\niface vmbr0 inet manual\n\tbridge-ports {port}\n" if line.startswith("cat")
-            else f"1: lo: <UP> mtu 65536\n{link}\n" if line.startswith("ip")
-            else pinned if line.startswith("grep")
-            else f"{udev}pveha  answered\n"
-        )  # fmt: skip
+        files = f"auto vmbr0\niface vmbr0 inet manual\n\tbridge-ports {port}\n", f"1: lo: <UP>\n{link}\n", pinned
+        text = "".join(f"{part}pveha  answered\n" for part in (files if line.startswith("cat") else [udev]))
         return CommandResult(0, text.encode(), b"", now, now)
 
     node = Node("n1", cast("Ssh", SimpleNamespace(run=run)), None, LiveClock(), ())

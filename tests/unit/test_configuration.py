@@ -41,6 +41,14 @@ def test_a_guest_is_compared_wherever_it_lies() -> None:
     assert guest(section="PENDING") == guest(memory=4096)
 
 
+def test_the_options_of_a_disk_are_compared_apart_from_its_volume() -> None:
+    """A migration explains another volume, but not another cache mode."""
+    was = guest(more="scsi0: a:vm-101-disk-0,discard=on,size=8G")
+    moved = guest(more="scsi0: b:vm-101-disk-1,discard=on,format=raw,size=8G")
+    unsafe = guest(more="scsi0: a:vm-101-disk-0,cache=unsafe,discard=on,size=8G")
+    assert [[key for key in was if was[key] != now[key]] for now in (moved, unsafe)] == [["scsi0"], ["scsi0 (options)"]]
+
+
 def test_a_moved_guest_turns_its_replication_round() -> None:
     """Source and target of its job are exchanged, and nothing else."""
     path = "/etc/pve/replication.cfg"
@@ -58,6 +66,7 @@ def test_no_file_is_no_answer() -> None:
 FOUND = {
     "files": {},
     "node n1": {files.COROSYNC: SAME, "/srv": MOUNTED, "cron.service": RUNS},
+    "node n2": {"/mnt/pve/vault (options)": files.USUAL, "/etc/hosts": "a"},
     "pool rbd": {"size": "3", "min_size": "2", "crush_rule": "0"},
     "HA resources": {"vm:101": "d"},
     "vm:101": {"memory": "a", "scsi0": "b"},
@@ -72,6 +81,9 @@ FOUND = {
         ("node n1", {"/srv": None}, True),
         ("node n1", {"cron.service": files.ENABLED}, True),
         ("node n1", {"new.service": RUNS}, False),
+        ("node n2", {"/mnt/pve/vault (options)": "soft"}, True),
+        ("node n2", {"/mnt/pve/vault (options)": None}, False),
+        ("node n2", {"/etc/hosts": "b"}, False),
         ("pool rbd", {"min_size": "1"}, True),
         ("pool rbd", {"min_size": "3"}, False),
         ("pool rbd", {"crush_rule": "1"}, True),
@@ -109,7 +121,7 @@ def test_a_guest_that_is_gone_is_a_change_and_a_new_one_is_none() -> None:
 def test_what_cannot_be_read_is_not_compared() -> None:
     """It is named instead. A pool that is gone is a change."""
     assert changes(FOUND, {}) == []
-    assert unread(FOUND, {}) == ["node n1", "HA resources", "the cluster's files", "pools"]
+    assert unread(FOUND, {}) == ["node n1", "node n2", "HA resources", "the cluster's files", "pools"]
     now = {part: items for part, items in FOUND.items() if part != "HA resources"}
     assert changes(FOUND, now) == []
     assert all(change.is_loss for change in changes(FOUND, {**now, "pool new": {}} | {"pool rbd": {}}))
@@ -132,6 +144,7 @@ def observer(writes: list[Write], tasks: list[RecentTask], monkeypatch: pytest.M
         ("/nodes/n1/qemu/101/agent/ping", "", "vm:101", "memory", False),
         ("", "qmigrate", "vm:101", "memory", False),
         ("", "qmigrate", "vm:101", "scsi0", True),
+        ("", "qmigrate", "vm:101", "scsi0 (options)", False),
         ("", "qmmove", "vm:101", "scsi0", True),
         ("/nodes/n1/qemu/101", "", "vm:101", "", True),
         ("", "qmdestroy", "vm:101", "", True),
@@ -151,6 +164,9 @@ def observer(writes: list[Write], tasks: list[RecentTask], monkeypatch: pytest.M
         ("/nodes/n1/qemu/101/status/start", "", "firewall/101.fw", "", False),
         ("/nodes/n1/ceph/pool/rbd", "", "pool rbd", "min_size", True),
         ("/nodes/n1/qemu/101/config", "", "node n1", "/srv", False),
+        ("/nodes/n1/network/vmbr0", "", "node n1", "/etc/network/interfaces", True),
+        ("/nodes/n2/network", "", "node n1", "/etc/network/interfaces", False),
+        ("/nodes/n1/hosts", "", "node n1", "/etc/network/interfaces", False),
     ],
 )
 def test_who_changed_it(

@@ -203,7 +203,8 @@ def test_a_disk_of_which_nothing_usable_is_said_is_no_answer() -> None:
 )
 def test_which_watchdog_a_node_is_set_to(said: str, driver: str) -> None:
     """As /etc/default/pve-ha-manager says it; what is commented out is not set."""
-    assert watchdog.wanted(node(said), LiveClock().deadline(1)) == driver
+    both = f"Watchdog driver 'IPMI', version 1\npveha  answered\n{said}pveha  answered\n"
+    assert watchdog.running_and_wanted(node(both), LiveClock().deadline(1)) == ("IPMI", driver)
 
 
 def test_votes_of_a_node_that_is_cut_off() -> None:

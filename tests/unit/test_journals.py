@@ -204,3 +204,14 @@ def test_a_fault_is_over_when_all_nodes_are_back() -> None:
     assert explained.news[1].until == float("inf"), "HA still fences the node that is back"
     explained.stop()
     assert eyes.listeners == []
+
+
+def test_a_fault_that_resets_no_node_explains_lines_for_half_a_minute() -> None:
+    """A link that goes on flapping after that is harm."""
+    eyes = Later()
+    explained = Explained(cast("Observer", eyes))
+    with explained.by_fault(expected(["link-down"]), may_reset=False):
+        eyes.seconds = 1100.0
+    eyes.seconds = 1101.0
+    eyes.listeners[0](seen(whole=True))
+    assert explained.news[0].until == 1101.0 + SETTLES

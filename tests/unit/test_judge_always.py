@@ -49,7 +49,7 @@ def test_a_good_run_meets_every_rule() -> None:
     test = judged(accepted_run())
     assert test["verdict"] == "accepted", test["reason"]
     verdicts = {claim["measure"]: claim["verdict"] for claim in test["claims"] if claim["measure"] in RULES}
-    assert verdicts == dict.fromkeys(RULES, "accepted")
+    assert verdicts == dict.fromkeys(RULES.keys() - {"forgotten_writes"}, "accepted"), "the run has no canary"
 
 
 def test_older_journals_are_judged_as_before() -> None:
@@ -234,6 +234,36 @@ def test_a_node_that_is_reset_twice_is_rejected() -> None:
     assert result_of("relapses", *boots) == ("rejected", "pve1", "rejected")
 
 
+def test_a_fault_of_another_node_accounts_for_no_reset() -> None:
+    """In a rolling update each node has one reboot, however many faults came before."""
+    facts = gather(chained([*accepted_run()[:-3], seen("boots/pve1", "a", "b", 0, 60)])).tests[TEST]
+    facts.faults.append(replace(facts.faults[0], down=("pve2",), before=ns(200)))
+    assert list(RULES["relapses"](facts)) == []
+    facts = gather(
+        chained([*accepted_run()[:-3], seen("boots/pve1", "a", "b", 0, 60), seen("boots/pve1", "b", "c", 300, 310)])
+    ).tests[TEST]
+    facts.faults.append(replace(facts.faults[0], down=("pve2",), before=ns(200)))
+    assert [breach.subject for breach in RULES["relapses"](facts)] == ["pve1"]
+
+
+def test_failed_tasks_are_named_after_the_reason() -> None:
+    """They often say why a guest didn't start or move. They decide nothing."""
+    failed = "qmstart 101 on pve2: storage 'vault' is not online"
+    run = changed(accepted_run(), "tasks", failed=[failed])
+    assert judged(run) == judged(accepted_run())
+    assert judged(changed(run, "audit", answer="no"))["reason"].endswith(f" (failed meanwhile: {failed})")
+
+
+@pytest.mark.parametrize(("answer", "verdict"), [("no", "rejected"), ("cant_tell", "inconclusive"), ("yes", None)])
+def test_the_site_must_be_ready_when_the_run_ends(answer: str, verdict: str | None) -> None:
+    """Though every test was accepted."""
+    left = Entry("snapshot", {"as": "left", "site": {}, "differences": [], "ready": {"answer": answer, "saw": "so"}})
+    run = [entry for entry in accepted_run() if entry.data.get("as") != "left"]
+    result = judge(chained([*run[:-1], left, run[-1]]))
+    assert next((test.verdict for test in result.tests if test.id == "end"), None) == verdict
+    assert result.verdict.startswith(verdict or "accepted")
+
+
 def test_without_any_audit_nothing_is_accepted() -> None:
     """Also if the test claims nothing about audits."""
     claims = [entry for entry in accepted_run() if entry.data.get("measure") not in ("violations", "collateral_resets")]
@@ -409,14 +439,15 @@ def test_every_probe_of_a_bystander_counts(kind: str, on_ceph: str) -> None:
     assert judged([*run[:-3], *silent, *run[-3:]])["verdict"] == on_ceph
 
 
+@pytest.mark.parametrize("answers", [100, 5])
 @pytest.mark.parametrize(("milliseconds", "breaches"), [(12, []), (400, ["vm:103"])])
-def test_a_bystander_must_stay_fast_during_the_fault(milliseconds: int, breaches: list[str]) -> None:
-    """Though it is as fast as before once the fault is healed."""
+def test_a_bystander_must_stay_fast_during_the_fault(milliseconds: int, breaches: list[str], answers: int) -> None:
+    """Though it is as fast as before once the fault is healed. One that the test doesn't watch has few answers."""
     entries = [*changed(accepted_run(), "scene", guests=BESIDE), *probed("tcp", "vm:103")]
     facts = gather(chained(entries)).tests[TEST]
     facts.faults[0].healed_at, facts.claimed_at = ns(200), ns(500)
     for since, until, took in ((-30, -2, 10), (-2, 200, milliseconds), (200, 500, 10)):
-        facts.took.append(Took("tcp:vm:103:9", ns(since), ns(until), {step(took * 1_000_000): 100}))
+        facts.took.append(Took("tcp:vm:103:9", ns(since), ns(until), {step(took * 1_000_000): answers}))
     assert [breach.subject for breach in RULES["harm_to_bystanders"](facts)] == breaches
 
 

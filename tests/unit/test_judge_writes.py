@@ -389,3 +389,26 @@ def test_whatever_a_line_says_nothing_is_raised(noise: dict[str, Any]) -> None:
             measure(found, SID, {})
         except Inconclusive:
             continue
+
+
+@pytest.mark.parametrize(
+    ("lost", "replicated", "claims", "breaches"),
+    [(7, False, [], [7]), (0, False, [], []), (7, True, [], []), (7, False, ["data_loss"], [])],
+)
+def test_no_test_may_lose_writes(lost: int, replicated: bool, claims: list[str], breaches: list[int]) -> None:
+    """A replica lacks the last writes, and a test that claims a loss of data judges it itself."""
+    found = facts(HEALTHY[0], check(170, lost=lost))
+    found.scene = {"canaries": {SID: {"replicated": replicated}}}
+    found.claims = [{"measure": measure, "subject": SID} for measure in claims]
+    assert [breach.count for breach in always.forgotten_writes(found)] == breaches
+
+
+@pytest.mark.parametrize(("objective", "claims", "harmed"), [(35, [], 1), (90, [], 0), (35, ["write_stall"], 0)])
+def test_the_writes_of_a_bystander_must_not_stall(objective: int, claims: list[str], harmed: int) -> None:
+    """Not for longer than its objective, unless the test claims a time of its own."""
+    long = [uptime(NEW, 200), uptime(NEW, 260)]
+    found = facts(HEALTHY[0], check(170), read(NEW, 180, 290, long=[long], gaps=[[20, 100], [6000, 1]]))
+    found.scene = {"nodes": ["pve2"], "guests": {SID: {"was": "running@pve2"}}, "canaries": {SID: {"stall": objective}}}
+    found.claims, found.tasks = [{"measure": measure, "subject": SID} for measure in claims], []
+    breaches = list(always.harm_to_bystanders(found))
+    assert [breach.why.startswith("its writes stalled for at least 60 s") for breach in breaches] == [True] * harmed

@@ -8,8 +8,10 @@ from typing import Any, cast
 import pytest
 
 from pytest_pveha.clock import LiveClock
+from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.boot import comes_back
+from pytest_pveha.wire.ssh import CommandResult
 
 FSTAB = """\
 # <file system> <mount point> <type> <options> <dump> <pass>
@@ -24,11 +26,10 @@ MOUNTS = "/dev/mapper/pve-root / ext4 rw,relatime 0 0\n/dev/sda2 /boot/efi vfat 
 
 def asked(fstab: str, *, waits: int = 2) -> tuple[str, str]:
     """The answer of a node with that /etc/fstab, on which cmp ends with that status."""
-    node = SimpleNamespace(
-        name="n1",
-        command=lambda deadline, *words: fstab if words[1] == "/etc/fstab" else MOUNTS,
-        ssh=SimpleNamespace(run=lambda line, deadline: SimpleNamespace(exit_status=waits)),
-    )
+    good, bad, now = "pveha  answered\n", "pveha  failed\n", LiveClock().now()
+    said = f"{bad if waits == 2 else good}{bad if waits else good}{fstab}{good}{MOUNTS}{good}"
+    ssh = SimpleNamespace(run=lambda line, **_: CommandResult(0, said.encode(), b"", now, now))
+    node = Node("n1", cast("Any", ssh), None, LiveClock(), ())
     site = SimpleNamespace(clock=LiveClock(), cluster=SimpleNamespace(proxmox=True), nodes=[node])
     answer = comes_back.ask(cast("Observer", SimpleNamespace(site=site)))
     return answer.verdict, answer.saw

@@ -517,3 +517,19 @@ def test_an_inventory_without_ceph_promises_hosts(tmp_path: Path) -> None:
     path = tmp_path / "site.yml"
     path.write_text(SIMULATED)
     assert "one host leaves" in ceph.failure_domain(load(path)).title
+
+
+@pytest.mark.parametrize(
+    ("name", "verdict"),
+    [
+        ("MON_DISK_LOW", "no"),
+        ("RECENT_CRASH", "yes"),
+        ("PG_NOT_DEEP_SCRUBBED", "yes"),
+        ("BLUESTORE_SLOW_OP_ALERT", "yes"),
+    ],
+)
+def test_complaints_that_outlast_their_cause_needn_t_be_gone_after_a_test(name: str, verdict: str) -> None:
+    """No test could wait for a day."""
+    told = whole("whole")
+    complaint(name)(told)
+    assert CHECKS["ceph-complaints"].ask_again(observer(told)).verdict == verdict

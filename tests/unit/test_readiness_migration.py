@@ -108,3 +108,14 @@ def test_a_node_that_greets_takes_no_vm_in(monkeypatch: pytest.MonkeyPatch, gree
 def test_a_node_that_is_nowhere_is_no_answer() -> None:
     """The inventory names one more than the cluster has, or PVE does not know its address yet."""
     assert asked(Node("n1"), known_to_all=False) == ("cant_tell", "the cluster doesn't list an address of n1")
+
+
+def test_after_a_boot_only_the_ways_from_and_to_that_node_are_tried() -> None:
+    """All ways of 32 nodes would take minutes after every test."""
+    nodes = Node("n1"), Node("n2"), Node("n3")
+    known = {node.name: node.name for node in nodes}
+    cluster = SimpleNamespace(proxmox=True, addresses=lambda deadline: known, options=lambda deadline, *names: {})
+    site = SimpleNamespace(clock=LiveClock(), cluster=cluster, nodes=Nodes(nodes))
+    assert ways.ask_nodes(SimpleNamespace(site=site), Nodes(nodes[:1])).verdict == "yes"
+    tried = [[line.split()[-3] for line in node.typed if " ssh " in line] for node in nodes]
+    assert tried == [["root@n2", "root@n3"], ["root@n1"], ["root@n1"]]

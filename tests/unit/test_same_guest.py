@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import ProtocolError, Unreachable
+from pytest_pveha.errors import Unreachable
 from pytest_pveha.handles.application import Page
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.observe.observer import Observer
@@ -46,15 +46,9 @@ def guest(*answers: str | Exception, certificate: bytes = b"") -> Guest:
     return Guest("vm:101", "gold", None, (), pages=(cast("Page", Shown(*answers, certificate=certificate)),))
 
 
-def observer(one: Guest, failed: int | None = 0) -> Observer:
-    """A site with that guest; None: its QEMU doesn't say how many requests failed."""
-
-    def count(*_: Any) -> int:
-        if failed is None:
-            raise ProtocolError("no blockstat")
-        return failed
-
-    cluster = SimpleNamespace(proxmox=True, guests=lambda deadline: {}, failed_requests=count)
+def observer(one: Guest) -> Observer:
+    """A site with that guest."""
+    cluster = SimpleNamespace(proxmox=True, guests=lambda deadline: {})
     clock = LiveClock()
     clock.sleep = lambda seconds: None  # type: ignore[method-assign]
     return cast("Observer", SimpleNamespace(site=SimpleNamespace(cluster=cluster, clock=clock, guests=(one,))))
@@ -69,7 +63,7 @@ def test_bare_tags_are_no_mark() -> None:
 def marks() -> Marks:
     """The marks of a shop whose page has a text that changes."""
     one = guest(*(SHOP.format(number) for number in range(3)))
-    return read_marks(observer(one))["vm:101"]
+    return read_marks(observer(one), [one])["vm:101"]
 
 
 def test_only_what_stays_the_same_is_a_mark() -> None:
@@ -78,26 +72,26 @@ def test_only_what_stays_the_same_is_a_mark() -> None:
 
 
 @pytest.mark.parametrize(
-    ("answer", "failed", "verdict"),
+    ("answer", "verdict"),
     [
-        (SHOP.format("new"), 0, "yes"),
-        (SHOP.format("new").replace("Shoes", "Boots"), 0, "yes"),  # one of two texts has changed
-        ("<html><title>Welcome to nginx!</title></html>", 0, "no"),
-        (Unreachable("refused"), 0, "cant_tell"),
-        (SHOP.format("new"), 3, "no"),
-        (SHOP.format("new"), None, "yes"),
+        (SHOP.format("new"), "yes"),
+        (SHOP.format("new").replace("Shoes", "Boots"), "yes"),  # one of two texts has changed
+        ("<html><title>Welcome to nginx!</title></html>", "no"),
+        (SHOP.format("new").replace("Shoes", "Error establishing a database connection"), "no"),
+        (SHOP.format("Blog: it works"), "yes"),  # no text is missing
+        (Unreachable("refused"), "cant_tell"),
     ],
 )
-def test_a_restarted_guest_is_compared(answer: str | Exception, failed: int | None, verdict: str) -> None:
-    """Another page or failed disk requests are harm. What can't be observed is none."""
+def test_a_restarted_guest_is_compared(answer: str | Exception, verdict: str) -> None:
+    """Another page is harm."""
     one = guest(answer)
-    assert compare(observer(one, failed), one, "n1", marks()).verdict == verdict
+    assert compare(observer(one), one, "n1", marks()).verdict == verdict
 
 
 def test_what_was_not_observed_is_listed() -> None:
     """It changes no verdict."""
     one = guest(Unreachable("refused"))
-    before = read_marks(observer(one))["vm:101"]
+    before = read_marks(observer(one), [one])["vm:101"]
     assert compare(observer(one), one, "n1", before).verdict == "yes"
     assert "its page" in unobserved(one, before)
     assert "its page" not in unobserved(one, marks())
@@ -142,7 +136,7 @@ def test_a_restarted_server_has_its_certificate(now: bytes, verdict: str) -> Non
     """For the same names and from the same organisation. A restored or default server may show the right page."""
     page = SHOP.format("new")
     one = guest(page, certificate=certificate(*OURS))
-    before = read_marks(observer(one))["vm:101"]
+    before = read_marks(observer(one), [one])["vm:101"]
     assert before.certificates == {URL: "shop.example, www.shop.example, issued by O=Let's Encrypt"}
     again = guest(page, certificate=now)
     answer = compare(observer(again), again, "n1", before)

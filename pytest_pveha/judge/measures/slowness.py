@@ -20,6 +20,9 @@ from pytest_pveha.record.latency import span
 ENOUGH: Final = 30
 """How many answers before the fault, and after it, are enough to compare them."""
 
+FEW: Final = 5
+"""How many answers on each side are enough to see that a guest is slower, though not that it isn't."""
+
 QUICK: Final = 10_000_000
 """A shorter time (ns) counts as this one: nobody notices it, and networks and controllers vary by as much."""
 
@@ -41,6 +44,7 @@ def judge_answer_slowdown(test: TestFacts, subject: str, params: Mapping[str, An
     """Return how many times as long the median answer took after the last heal as before the first fault; worst probe.
 
     With the parameter ``during``, the answers from the first fault to the last heal take the place of the later ones.
+    The parameter ``enough`` takes the place of ``ENOUGH``.
 
     Raises:
         Inconclusive: fewer than ``ENOUGH`` answers of a probe on either side.
@@ -61,7 +65,11 @@ def judge_answer_slowdown(test: TestFacts, subject: str, params: Mapping[str, An
         after = [item for item in mine if item.since >= healed and (end is None or item.until <= end + NEAR)]
         if params.get("during"):
             after = [item for item in mine if item.until > begin + NEAR and item.since < healed]
-        ratios.append(_ratio(_middle(before, f"{probe} before the fault"), _middle(after, f"{probe} after the heal")))
+        was, is_ = (
+            _middle(stretches, f"{probe} {when}", params.get("enough", ENOUGH))
+            for stretches, when in ((before, "before the fault"), (after, "after the heal"))
+        )
+        ratios.append(_ratio(was, is_))
     worst = max(ratios, key=lambda item: (item.value or 0, item.low))
     # within its bounds another probe may be worse
     return replace(worst, low=max(item.low for item in ratios), high=max(item.high or 0 for item in ratios))
@@ -81,7 +89,7 @@ def answer_slowdown(guests: Iterable[HasProbes]) -> Measure:
     return Measure(params={UNWATCHED: "none of the guests it is about has a tcp probe"})
 
 
-def _middle(stretches: Iterable[Took], whose: str) -> tuple[int, int, int]:
+def _middle(stretches: Iterable[Took], whose: str, enough: int) -> tuple[int, int, int]:
     """Return the median length of the answers (ns): least, most likely, greatest.
 
     Within three standard deviations the true median is between the answers with the ranks (n ∓ 3√n)/2, whatever the
@@ -91,8 +99,8 @@ def _middle(stretches: Iterable[Took], whose: str) -> tuple[int, int, int]:
     for stretch in stretches:
         spread.update(stretch.took)
     count = sum(spread.values())
-    if count < ENOUGH:
-        raise Inconclusive(f"{count} answers of {whose}, {ENOUGH} are needed")
+    if count < enough:
+        raise Inconclusive(f"{count} answers of {whose}, {enough} are needed")
     off = DEVIATIONS * sqrt(count) / 2
     low, middle, high = (
         _at(spread, rank) for rank in (floor(count / 2 - off), ceil(count / 2), min(count, ceil(count / 2 + off) + 1))

@@ -107,6 +107,11 @@ def _of_canaries(guests: Iterable[HasCanary], params: dict[str, Any] | None = No
     return Measure(params={UNWATCHED: why})
 
 
+def surely_lost(test: TestFacts, subject: str) -> int:
+    """Return how many writes that had been read back as durable were missing when they were looked for."""
+    return sum(max(0, integer(row.get("lost")) or 0) for row in _events(test, subject, "check"))
+
+
 def judge_lost_writes(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return how many writes that had been read back as durable were missing at a later check.
 
@@ -124,7 +129,7 @@ def judge_lost_writes(test: TestFacts, subject: str, params: Mapping[str, Any]) 
             f"its writes were read back last {seconds_up(old):.1f} s before the fault, which is too early to tell"
         )
     checks = _looked(test, subject, begin)
-    lost = sum(max(0, integer(row.get("lost")) or 0) for row in checks)
+    lost = surely_lost(test, subject)
     broken = sum(row.broken for life in lives for row in life.readings)
     durable = max((integer(row.get("durable")) or 0) for row in checks)
     gone = _silent_later(test, subject)

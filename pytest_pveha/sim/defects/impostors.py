@@ -8,8 +8,10 @@ from pytest_pveha.sim.defects.definition import defect
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
+    from pytest_pveha.sim.world.model import Node
 
 _TEST = "tests/mutants/test_impostors.py"
+_POWER_LOSS = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]"
 
 
 @defect(
@@ -56,10 +58,52 @@ def failing_disk_after_recovery(site: Site) -> None:
 @defect(
     "requests to a recovered guest's disk fail until it is at home again",
     "the other nodes have one dead path to the storage",
-    caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
+    caught_by=_POWER_LOSS,
     verdict="rejected",
     cause=r"audit same_guests found harm: vm:\d+: 7 requests to its disks have failed on pve\d",
     long=True,
 )
 def failing_disk_away_from_home(site: Site) -> None:
     site.replace("failed_requests", lambda failed, guest, process: 0 if guest.spec.node in guest.processes else 7)
+
+
+@defect(
+    "a web server shows its default page on every node but its own",
+    "its content is on a mount that only its own node has",
+    caught_by=_POWER_LOSS,
+    verdict="rejected",
+    cause=r"audit same_guests found harm: vm:\d+: on pve\d \S+ shows another page",
+    site="web pages",
+    long=True,
+)
+def default_page_away_from_home(site: Site) -> None:
+    site.replace("page", lambda page, guest: page if guest.spec.node in guest.processes else "<h1>It works!</h1>")
+
+
+@defect(
+    "while a node is away, disk requests of a guest without HA on another node fail",
+    "the storage's controller fails over when it loses a client",
+    caught_by=_POWER_LOSS,
+    verdict="rejected",
+    cause=r"audit same_guests found harm: vm:107: 4 requests to its disks have failed on pve3",
+    long=True,
+)
+def failing_disk_of_a_bystander(site: Site) -> None:
+    lost: list[Node] = []
+    site.on("node_lost", lost.append)
+    site.replace("failed_requests", lambda failed, guest, process: 4 if lost and not guest.spec.ha else failed)
+
+
+@defect(
+    "once a node was lost, a web server on another node shows an error page, with status 200",
+    "it doesn't connect again to its database, which was on the lost node",
+    caught_by=_POWER_LOSS,
+    verdict="inconclusive",
+    cause=r"audit same_guests could not tell: vm:106: \S+ shows another page; it kept running",
+    site="web pages",
+    long=True,
+)
+def error_page_of_a_bystander(site: Site) -> None:
+    lost: list[Node] = []
+    site.on("node_lost", lost.append)
+    site.replace("page", lambda page, guest: "<h1>No database</h1>" if lost and guest.vmid == 106 else page)

@@ -9,6 +9,7 @@ from pytest_pveha.sim.defects.definition import defect
 if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
     from pytest_pveha.sim.world.model import Guest, Node
+    from pytest_pveha.sim.world.replication import Job
 
 _TEST = "tests/mutants/test_left_as_found.py"
 _POWER_LOSS = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]"
@@ -171,3 +172,73 @@ def clock_ahead_after_boot(site: Site) -> None:
         node.clock_offset += 1200.0
 
     site.on("node_booted", jump)
+
+
+@defect(
+    "a node returns with a smaller MTU than the others, so that no guest can migrate to it or from it",
+    "somebody set the MTU by hand, and never wrote it into /etc/network/interfaces",
+    caught_by=_POWER_LOSS,
+    verdict="rejected",
+    cause=r"audit ready found harm: Each node can migrate .*where an MTU is too small",
+    left="Each node can migrate guests to each other node.*",
+    long=True,
+)
+def small_mtu_after_boot(site: Site) -> None:
+    site.replace("large_packets_arrive", lambda arrive, node, other: arrive and not (node.life or other.life))
+
+
+@defect(
+    "a node returns with an older Proxmox VE",
+    "it boots from the other half of a mirror that has been out of date for months",
+    caught_by=_POWER_LOSS,
+    verdict="rejected",
+    cause=r"audit ready found harm: Every node runs the same Proxmox VE and kernel: .*9\.0\.3",
+    left="Every node runs the same Proxmox VE and kernel.*",
+    long=True,
+)
+def older_version_after_boot(site: Site) -> None:
+    site.replace("node_version", lambda version, node: "9.0.3" if node.life else version)
+
+
+@defect(
+    "a node returns with another /etc/network/interfaces",
+    "a configuration management writes its outdated template at each boot",
+    caught_by=_POWER_LOSS,
+    verdict="inconclusive",
+    cause=r"node pve\d: /etc/network/interfaces differs; no API request and no task explains it",
+    long=True,
+)
+def network_file_rewritten_at_boot(site: Site) -> None:
+    def rewritten(text: str | None, node: Node, path: str) -> str | None:
+        return f"{text}\tmtu 1400\n" if path == "/etc/network/interfaces" and node.life else text
+
+    site.replace("file", rewritten)
+
+
+@defect(
+    "after a node's return, the replication of a guest on another node fails",
+    "the target's pool filled up with snapshots while a node was away",
+    caught_by=_POWER_LOSS,
+    verdict="rejected",
+    cause=r"audit ready found harm: Replicas are as fresh as promised: job 103-\d has failed .*out of space",
+    site="replicas",
+    left="Replicas are as fresh as promised.*",
+    long=True,
+)
+def replication_fails_after_return(site: Site) -> None:
+    def full(error: str, job: Job) -> str:
+        return "out of space" if job.guest.vmid == 103 and any(node.life for node in site.nodes) else error
+
+    site.replace("replication_error", full)
+
+
+@defect(
+    "once a node was lost, the hardware clock of the last node is an hour slow",
+    "a script sets it from a time server that was on the lost node",
+    caught_by=_TEST,
+    verdict="rejected",
+)
+def hardware_clock_jumps_on_a_bystander(site: Site) -> None:
+    lost: list[Node] = []
+    site.on("node_lost", lost.append)
+    site.replace("hardware_clock", lambda ahead, node: ahead - 3600 if lost and node is site.last_node else ahead)

@@ -6,6 +6,7 @@ from functools import partial
 from http import HTTPStatus
 from typing import TYPE_CHECKING
 
+from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.defects.definition import defect
 
 if TYPE_CHECKING:
@@ -377,3 +378,64 @@ def bystander_is_slower(site: Site) -> None:
 )
 def bystanders_are_slow_meanwhile(site: Site) -> None:
     site.replace("answer_seconds", lambda seconds, guest: seconds + 0.4 * any(not node.running for node in site.nodes))
+
+
+@defect(
+    "once a guest was killed, a guest on another node answers in 400 ms",
+    "the dump of the killed guest's memory fills the network that both use",
+    caught_by="suites/guests/test_each_guest.py::test_killed[vm:101]",
+    verdict="rejected",
+    cause=r"harm to bystanders of vm:106 is 1, objective none: .* times .*as long to answer",
+    long=True,
+)
+def unwatched_bystander_slows_down(site: Site) -> None:
+    killed: list[Guest] = []
+    site.every(1, lambda: killed.extend(guest for guest in site.ha_guests if not guest.processes))
+    site.replace("answer_seconds", lambda seconds, guest: 0.4 if killed and guest.vmid == 106 else seconds)
+
+
+@defect(
+    "a node that boots starts a guest that was recovered from it, for twelve seconds, before it joins the cluster",
+    "a unit of its own starts the guest, and a later one stops it",
+    caught_by=POWER_LOSS,
+    verdict="rejected",
+    cause=TWICE,
+    long=True,
+)
+def booting_node_starts_its_guest_briefly(site: Site) -> None:
+    def start(node: Node) -> None:
+        guest = next(guest for guest in site.ha_guests if guest.spec.node == node.name)
+        site.after(2, partial(_run_twice, site, guest, node, 12), on=node)
+
+    site.on("node_booted", start)
+
+
+@defect(
+    "while a guest migrates, the writes of a guest on another node hang for 90 seconds",
+    "migrations and storage share one network",
+    caught_by="suites/guests/test_each_guest.py::test_migrated_there_and_back[vm:101]",
+    verdict="rejected",
+    cause=r"harm to bystanders of vm:103 is 1, objective none: its writes stalled for at least \d+ s",
+    long=True,
+)
+def migration_stalls_a_bystander(site: Site) -> None:
+    stalls: list[tuple[int, int]] = []
+
+    def look() -> None:
+        if not stalls and any(guest.spec.node not in guest.processes for guest in site.ha_guests):
+            stalls.append((site.world.timeline.now, site.world.timeline.now + 90 * SECOND))
+
+    site.every(1, look)
+    site.replace("write_stalls", lambda usual, guest, process: [*usual, *stalls] if guest.vmid == 103 else usual)
+
+
+@defect(
+    "guests lose their last twenty seconds of acknowledged writes when a watchdog resets their node",
+    "a RAID controller without a battery caches them",
+    caught_by="suites/nodes/test_watchdog.py::test_starved_lrm_resets_its_node[other-1]",
+    verdict="rejected",
+    cause=r"forgotten writes of vm:\d+ is \d+, objective none: writes that its disk had acknowledged are gone",
+    long=True,
+)
+def writes_lost_at_a_reset(site: Site) -> None:
+    site.replace("forgotten_seconds", lambda seconds, guest: 20.0)

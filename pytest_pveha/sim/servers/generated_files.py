@@ -27,7 +27,6 @@ HOME_URL="https://www.debian.org/"
 SUPPORT_URL="https://www.debian.org/support"
 BUG_REPORT_URL="https://bugs.debian.org/"
 """
-_NETWORK = "auto lo\niface lo inet loopback\n\nauto vmbr0\niface vmbr0 inet manual\n\tbridge-ports eno1\n"
 _FSTAB = (
     "# <file system> <mount point> <type> <options> <dump> <pass>\n/dev/pve/root / ext4 errors=remount-ro 0 1\n"
     "/dev/pve/swap none swap sw 0 0\nproc /proc proc defaults 0 0\n"
@@ -106,7 +105,7 @@ def _always(facts: Facts) -> dict[str, Callable[[], str]]:
         "/sys/class/dmi/id/product_uuid": lambda: f"{facts.node.spec.system_uuid}\n",
         "/sys/class/dmi/id/product_serial": lambda: f"{facts.node.spec.serial}\n",
         "/etc/fstab": lambda: _FSTAB,
-        "/etc/network/interfaces": lambda: _NETWORK,
+        "/etc/network/interfaces": lambda: _network(facts),
         "/etc/resolv.conf": lambda: f"search example.org\nnameserver {ROUTER}\n",
         "/etc/chrony/chrony.conf": lambda: f"server {ROUTER} iburst\n",
         "/etc/hostname": lambda: f"{name}\n",
@@ -118,6 +117,7 @@ def _always(facts: Facts) -> dict[str, Callable[[], str]]:
         "/etc/corosync/corosync.conf": lambda: _corosync_conf(facts),
         "/etc/pve/datacenter.cfg": lambda: _datacenter_cfg(facts),
         "/etc/pve/replication.cfg": lambda: _replication_cfg(facts),
+        "/etc/pve/jobs.cfg": lambda: "\n".join(f"vzdump: {job}\n\tenabled 1\n" for job in facts.world.backup_jobs),
         "/etc/pve/storage.cfg": lambda: _storage_cfg(facts),
         "/etc/pve/ha/manager_status": lambda: json.dumps(facts.ha_status["manager_status"], sort_keys=True),
         "/etc/pve/ha/resources.cfg": lambda: _resources_cfg(facts),
@@ -129,6 +129,15 @@ def _always(facts: Facts) -> dict[str, Callable[[], str]]:
 def known_at(facts: Facts, node: Node) -> str:
     """Return the address at which this node finds the other node's name."""
     return facts.world.points.ask("address_in_hosts", facts.world.network.management(node), facts.node, node)
+
+
+def _network(facts: Facts) -> str:
+    bonds = facts.world.bonds.specs
+    port = next((bond.name for bond in bonds if "guest" in bond.carries), "eno1")
+    links = {bond.name: f"bond-slaves {' '.join(bond.members)}\n\tbond-mode {bond.mode}" for bond in bonds}
+    links["vmbr0"] = f"bridge-ports {port}"
+    stanzas = "".join(f"\nauto {name}\niface {name} inet manual\n\t{options}\n" for name, options in links.items())
+    return f"auto lo\niface lo inet loopback\n{stanzas}"
 
 
 def _hosts(facts: Facts) -> str:

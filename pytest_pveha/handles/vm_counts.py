@@ -1,0 +1,35 @@
+"""What the QEMU of a VM counts, in the VM's full status. Source: qemu-server, QemuServer.pm, vmstatus."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from pytest_pveha.handles.json_reply import JsonObject
+
+_FAILED = ("failed_rd_operations", "failed_wr_operations", "failed_flush_operations")
+
+
+@dataclass(frozen=True, slots=True)
+class Counts:
+    """One VM's counts."""
+
+    age: int
+    """Seconds since its QEMU started."""
+    page_faults: int | None
+    """Since the VM's own boot; None without a balloon driver."""
+    failed: int | None
+    """Failed requests to its disks since its QEMU started; None if QEMU didn't answer."""
+
+
+def counts(status: JsonObject) -> Counts:
+    balloon = status.part("ballooninfo")
+    return Counts(
+        status.count("uptime"),
+        balloon.count("minor_page_faults") if "minor_page_faults" in balloon.values else None,
+        failed_requests(status) if "blockstat" in status.values else None,
+    )
+
+
+def failed_requests(status: JsonObject) -> int:
+    """Return the failed reads, writes and flushes of all disks."""
+    return sum(row.count(kind, 0) for _, row in status.part("blockstat").parts() for kind in _FAILED)

@@ -1,0 +1,55 @@
+"""What QEMU's counters show: reboots from inside, and failed disk requests."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_pveha.clock import SECOND, Instant
+from pytest_pveha.handles.vm_counts import Counts
+from pytest_pveha.observe.vm_counters import VmCounters
+
+
+def after_ten_minutes(before, now):
+    """Return the counters of a VM with these counts, the journal's lines, and the node's VMs."""
+    time, vms, lines = [0], {"vm:101": before}, []
+    clock = SimpleNamespace(now=lambda: Instant(time[0], time[0]), deadline=lambda seconds: None)
+    cluster = SimpleNamespace(proxmox=True, vm_counts=lambda node, deadline: vms)
+    observer = SimpleNamespace(
+        site=SimpleNamespace(clock=clock, cluster=cluster, nodes=SimpleNamespace(names=("pve1",))),
+        write=lambda kind, data: lines.append(data["what"]),
+        last=lambda what: "online",
+    )
+    counters = VmCounters(observer)
+    time[0], vms["vm:101"] = 600 * SECOND, now
+    return counters, lines, vms
+
+
+@pytest.mark.parametrize(
+    ("age", "faults", "told"),
+    [(700, 9, ["reboots/vm:101"]), (700, 90, []), (700, None, []), (30, 9, [])],
+    ids=["itself", "not", "no balloon", "anew"],
+)
+def test_a_new_qemu_is_no_reboot_from_inside(age, faults, told):
+    """After its node's reset it may even have the pid that it had before."""
+    counters, lines, _ = after_ten_minutes(Counts(100, 50, 0), Counts(age, faults, 0))
+    counters.stop()
+    assert lines == told
+
+
+@pytest.mark.parametrize(
+    ("before", "age", "now", "failed"),
+    [(3, 700, 3, 0), (3, 700, 10, 7), (3, 30, 2, 2), (3, 30, 0, 0), (None, 700, 10, 0), (3, 700, None, 0)],
+)
+def test_only_requests_that_fail_during_the_test_count(before, age, now, failed):
+    """A new QEMU counts from zero. Without an earlier count, failures may be older."""
+    counters, _, _ = after_ten_minutes(Counts(100, 50, before), Counts(age, 60, now))
+    told = [f"{failed} requests to its disks have failed on pve1"] if failed else []
+    assert [answer.saw for answer in counters.failed().values()] == told
+
+
+def test_failures_are_remembered_when_their_qemu_ends():
+    """The guest's next QEMU, at home, knows nothing of them."""
+    counters, _, vms = after_ten_minutes(Counts(100, 50, 0), Counts(300, 60, 7))
+    first = counters.failed()
+    vms["vm:101"] = Counts(5, 60, 0)
+    assert counters.failed() == first != {}
