@@ -272,6 +272,10 @@ class Fault(ABC):
         """
         return
 
+    def causes(self) -> News:
+        """Return the ``news`` of this very fault."""
+        return self.news
+
     @abstractmethod
     def preflight(self, observer: Observer) -> None:
         """Raise PreflightRefused if the fault isn't possible or safe now. Changes nothing."""

@@ -9,6 +9,7 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import PreflightRefused, SiteError
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, GuestLoss, Reach, Undo
 from pytest_pveha.faults.ha_requests import request
+from pytest_pveha.faults.news import News
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
 from pytest_pveha.handles import guest_process
 from pytest_pveha.handles.guest import Guest
@@ -51,6 +52,9 @@ class GuestKilled(Fault):
     @property
     def reach(self) -> Reach:
         return _only(self.sid)
+
+    def causes(self) -> News:
+        return News(anywhere=("container-killed",), most=1) if self.sid.startswith("ct:") else self.news
 
     def preflight(self, observer: Observer) -> None:
         _started_there(observer, self.sid, self.node)

@@ -47,7 +47,7 @@ class CleanReboot(Fault):
     danger = Danger.MAINTENANCE
     undo = "wait until the node is back; if a guest keeps it from going down: ha-manager set SID --state stopped"
     takes = 300.0
-    news = News(on_victims=BOOTS, anywhere=("token-late", "link-down"))
+    news = News(on_victims=(*BOOTS, "container-killed"), anywhere=("token-late", "link-down"))
 
     node: str
     boot_id: str

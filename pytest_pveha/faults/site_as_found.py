@@ -15,7 +15,7 @@ from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, Met, wait_until
 from pytest_pveha.observe.ha import PASSING, all_online, nobody_moves
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.observe.people import as_people_left_it
+from pytest_pveha.observe.people import as_people_left_it, settings_as_left
 from pytest_pveha.observe.settings import (
     BETWEEN,
     NOTHING,
@@ -60,8 +60,8 @@ def heal_site(observer: Observer, found: Snapshot, within: float) -> Met:
     """Wait until the site is as found, and request what HA doesn't do by itself.
 
     Checks quorum, nodes, HA services and guests first, then settings such as rules and flags, leftovers of ours on the
-    nodes, which it removes by their tag, and last the nodes' storages. Guests and HA resources that other people
-    changed stay as they are.
+    nodes, which it removes by their tag, and last the nodes' storages. Guests, HA resources and settings that other
+    people changed stay as they are.
 
     Raises:
         HealFailed: the site still differs after that time; the message says how.
@@ -86,9 +86,10 @@ def heal_site(observer: Observer, found: Snapshot, within: float) -> Met:
             return cant_tell(str(error))
         if not rows and found.settings:
             cluster = of_the_cluster(observer)
-            rows = changed(found.settings, {**ours_in(found.settings), **cluster}, requested)
+            meant = settings_as_left(observer, found, cluster)
+            rows = changed(meant, {**ours_in(found.settings), **cluster}, requested)
             if not rows or searched.is_due:
-                rows = changed(found.settings, {**searched.anew(), **cluster}, requested)
+                rows = changed(meant, {**searched.anew(), **cluster}, requested)
             rows = rows or lost_storages(found.storages, at_hand(observer, found.storages))
         if not rows:
             return yes("as found")

@@ -13,6 +13,7 @@ from ipaddress import ip_address, ip_interface
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.storages import mounts
 
 _MAC = re.compile(r"(?:[0-9a-f]{2}:){5}[0-9a-f]{2}")
 _CONFIGURED = re.compile(r"\bip6?=([0-9a-fA-F.:]+)")
@@ -34,6 +35,16 @@ def time_servers(node: Node, deadline: Deadline) -> tuple[str, ...]:
         words = ("timedatectl", "show-timesync", "--property=ServerAddress", "--value")
         return _remote(node.command(deadline, *words).split())
     return _remote(row[2] for row in rows if len(row) > 2 and row[0] in ("^", "="))
+
+
+def file_servers(node: Node, deadline: Deadline) -> dict[str, str]:
+    """Return the server's address for each network file system that the node has mounted, except its storages."""
+    return {
+        mount.target: address
+        for mount in mounts(node.command(deadline, "cat", "/proc/mounts"))
+        if not mount.target.startswith("/mnt/pve/")
+        for address in _remote([mount.option("addr") or ""])
+    }
 
 
 def resolved(node: Node, host: str, deadline: Deadline) -> tuple[str, ...]:

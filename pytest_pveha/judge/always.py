@@ -353,8 +353,15 @@ def _powered_off(test: TestFacts, sid: str, end: Seen) -> bool:
 def _silent(test: TestFacts, sid: str) -> str:
     for away in history.interruptions(test, sid):
         if len(away) > history.reboots(test, sid):
-            return f"it did not answer {away[-1].words}"
+            return f"it did not answer {away[-1].words}{_meanwhile(test, away[-1].span[0])}"
     return ""
+
+
+def _meanwhile(test: TestFacts, moment: int) -> str:
+    """Return which of a test's several faults was in force at that moment, by its effect; empty if none was."""
+    faults = [fault for fault in test.faults if fault.before is not None and not fault.trial]
+    saw = [fault.effect_saw for fault in faults if (fault.before or 0) <= moment <= (fault.heal_at or NEVER)]
+    return f" ({saw[-1]})" if len(faults) > 1 and saw and saw[-1] else ""
 
 
 def _slower(test: TestFacts, sid: str) -> str:

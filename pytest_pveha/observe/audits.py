@@ -17,6 +17,7 @@ from pytest_pveha.observe.ha import quorum_whole
 from pytest_pveha.observe.journals import Journals
 from pytest_pveha.observe.news import HEADLINES, Expected, scan
 from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.people import settings_as_left
 from pytest_pveha.observe.snapshot import Snapshot
 
 STARTS, PAUSE = 120.0, 5.0
@@ -152,13 +153,14 @@ def _services(scene: Scene) -> Answer:
 
 def _settings(scene: Scene) -> Answer:
     now = settings.of_the_cluster(scene.observer)
-    return _compared(scene, now, "rules, options and flags as found")
+    meant = settings_as_left(scene.observer, scene.found, now)
+    return _compared(scene, meant, now, "rules, options and flags as found")
 
 
 def _leftovers(scene: Scene) -> Answer:
     """No node has anything with our tag that it did not have before the run."""
     ours, _ = settings.on_the_nodes(scene.observer, scene.observer.site.nodes.names)
-    return _compared(scene, ours, "nothing of ours on any node")
+    return _compared(scene, scene.found.settings, ours, "nothing of ours on any node")
 
 
 def _configuration(scene: Scene) -> Answer:
@@ -191,8 +193,7 @@ def _configuration(scene: Scene) -> Answer:
     return yes(f"as found, but for what others did: {'; '.join(result.theirs)}" if result.theirs else "as found")
 
 
-def _compared(scene: Scene, now: dict[str, str], good: str) -> Answer:
-    before = scene.found.settings
+def _compared(scene: Scene, before: dict[str, str], now: dict[str, str], good: str) -> Answer:
     if not before:
         return cant_tell("the site's settings were not recorded when the run began")
     rows = settings.changed({key: before[key] for key in now if key in before}, now, scene.observer.requested)

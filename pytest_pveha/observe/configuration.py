@@ -25,6 +25,7 @@ file such as ``storage.cfg``."""
 
 NODE, POOL, RESOURCES = "node ", "pool ", "HA resources"
 _GUESTS = ("vm:", "ct:")
+_RATIOS = "Ceph's full ratios"
 _RULE = "crush_rule"
 _FILES = "files"
 """The part that says that the cluster's files were read."""
@@ -122,8 +123,9 @@ def read(observer: Observer, names: Iterable[str]) -> dict[str, dict[str, str]]:
             found[RESOURCES] = {sid: str(sorted({"state": "started", **row}.items())) for sid, row in resources.items()}
     if site.has_ceph:
         with suppress(SiteError):
-            pools = told_by(observer, lambda node: shell.osd_map(node, site.clock.deadline(ASK))).pools.values()
-            for pool in pools:
+            osd_map = told_by(observer, lambda node: shell.osd_map(node, site.clock.deadline(ASK)))
+            found[_RATIOS] = {name: str(getattr(osd_map, name)) for name in ("nearfull", "backfillfull", "full")}
+            for pool in osd_map.pools.values():
                 values = {"size": pool.size, "min_size": pool.min_size, _RULE: pool.rule}
                 found[f"{POOL}{pool.name}"] = {key: str(value) for key, value in values.items()}
     return found
@@ -137,7 +139,8 @@ def changes(found: Configured, now: Configured) -> list[Change]:
     parts = found.keys() & now.keys()
     gone = []
     if _FILES in parts:
-        parts |= {part for part in found.keys() ^ now.keys() if not part.startswith((NODE, POOL, RESOURCES, *_GUESTS))}
+        no_files = (NODE, POOL, RESOURCES, _RATIOS, *_GUESTS)
+        parts |= {part for part in found.keys() ^ now.keys() if not part.startswith(no_files)}
         gone = [
             Change(part, "", "there", None) for part in sorted(found.keys() - now.keys()) if part.startswith(_GUESTS)
         ]
@@ -175,6 +178,16 @@ def unread(found: Configured, now: Configured) -> list[str]:
     return [*lost, *(["the cluster's files"] if _FILES in found and _FILES not in now else []), *["pools"] * pools]
 
 
+def writes(observer: Observer, since: float) -> list[configuration.Write]:
+    """Return the requests that changed something since then (epoch s), by the logs of all nodes that answer."""
+    site = observer.site
+    found: list[configuration.Write] = []
+    for node in site.nodes:
+        with suppress(SiteError):
+            found += configuration.writes(node, since - SLACK, site.clock.deadline(READING))
+    return found
+
+
 def by_whom(observer: Observer, since: float, differing: Iterable[Change]) -> dict[Change, str]:
     """Return who made these changes, as far as an access log or a task says so. Asks only if there are any.
 
@@ -186,16 +199,13 @@ def by_whom(observer: Observer, since: float, differing: Iterable[Change]) -> di
     differing, site = list(differing), observer.site
     if not differing or not site.cluster.proxmox:
         return {}
-    writes: list[configuration.Write] = []
-    for node in site.nodes:
-        with suppress(SiteError):
-            writes += configuration.writes(node, since - SLACK, site.clock.deadline(READING))
+    requests = writes(observer, since)
     tasks: list[tuple[str, str, str]] = []
     with suppress(SiteError):
         recent = site.cluster.recent_tasks(since - SLACK, site.clock.deadline(READ))
         tasks = [(task.type, task.id, task.user) for task in recent]
     known = observer.changed_by_people
-    known |= {change: who for change in differing if (who := next(_makers(change, writes, tasks), None))}
+    known |= {change: who for change in differing if (who := next(_makers(change, requests, tasks), None))}
     return {change: known[change] for change in differing if change in known}
 
 

@@ -340,12 +340,24 @@ def _places(observer: Observer, sids: list[str]) -> str:
     return f" (HA: {', '.join(dict.fromkeys(states))})" if states else ""
 
 
+def _stopped_by_others(observer: Observer, sid: str) -> bool:
+    """Return whether HA has stopped the guest for a task of somebody else. Our own requests are no tasks."""
+    if not (observer.last(f"service/{sid}") or "").startswith("stopped@") or sid in observer.requested:
+        return False
+    site, stop = observer.site, (sid, "hastop")
+    if stop not in observer.changed_by_people:
+        for task in site.cluster.recent_tasks(observer.opened, site.clock.deadline(READ)):
+            if (task.id, task.type) == (sid.partition(":")[2], "hastop"):
+                observer.changed_by_people[stop] = task.user
+    return stop in observer.changed_by_people
+
+
 LASTING = 10.0
 """Seconds without a bad answer after which a guest has recovered."""
 
 
 def answering(guests: Guests) -> Condition:
-    """Every guest's application has answered every probe for ten seconds."""
+    """Every guest's application has answered every probe for ten seconds, unless others asked HA to stop the guest."""
 
     def ask(observer: Observer) -> Answer:
         answers = observer.guest_answers
@@ -355,6 +367,8 @@ def answering(guests: Guests) -> Condition:
         bad, unseen, young, reasons = list[str](), list[str](), list[str](), list[str]()
         for guest in guests:
             since = answers.good_since(guest)
+            if since is None and _stopped_by_others(observer, guest.sid):
+                continue
             if since is None:
                 (bad if answers.silent(guest) else unseen).append(guest.sid)
                 reasons += [f"{guest.sid}: {why}"] if (why := answers.trouble(guest)) else []

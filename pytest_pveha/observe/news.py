@@ -184,7 +184,11 @@ HEADLINES = {
         ),
         Headline(
             "disk-failed", "a disk failed, or went read-only", ("kernel",),
-            r"I/O error, dev |Remounting filesystem read-only|forced readonly",
+            r"I/O error, dev (?!sr\d|fd\d)|Remounting filesystem read-only|forced readonly",
+        ),
+        Headline(  # pve-container 6, pve-container@.service; systemd 252 and 257, core/unit.c, unit_log_process_exit
+            "container-killed", "a container's process was killed", ("systemd",),
+            r"^pve-container@\d+\.service: Main process exited, code=(?:killed|dumped)", warns=NEVER,
         ),
         Headline(
             "daemon-failed", "a daemon of the cluster died", ("systemd",),
@@ -202,7 +206,8 @@ HEADLINES = {
         ),
         Headline(  # Linux 6.1, drivers/ata/libata-eh.c, block/blk-core.c, fs/buffer.c
             "disk-retries", "a disk answered late or wrongly, or its cable is bad", ("kernel",),
-            r"exception Emask 0x|hard resetting link|critical medium error, dev |Buffer I/O error on dev ", early=True,
+            r"exception Emask 0x|hard resetting link|(?:critical medium error,|Buffer I/O error on) dev (?!sr\d|fd\d)",
+            early=True,
         ),
         Headline(  # Linux 6.1, drivers/nvme/host/pci.c; 6.17 has "I/O tag"
             "nvme-reset", "an NVMe disk did not answer", ("kernel",),

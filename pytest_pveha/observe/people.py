@@ -1,11 +1,13 @@
-"""Guests that other people moved or stopped while a run was on the site. They stay as these people left them."""
+"""What other people moved, stopped or set while a run was on the site. It stays as these people left it."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import replace
 
 from pytest_pveha.errors import SiteError
+from pytest_pveha.observe import configuration, settings
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.snapshot import Snapshot
 
@@ -14,6 +16,13 @@ _MOVES = frozenset({"hamigrate"})
 _STOPS = frozenset({"qmshutdown", "qmstop", "vzshutdown", "vzstop"})
 _STOPS_ALL = "stopall"
 """A node that shuts down stops its guests by the same tasks (pve-manager, API2/Nodes.pm)."""
+_SET_BY_API = {
+    "datacenter option ": r"/cluster/options",
+    "HA rule ": r"/cluster/ha/rules(?:/.*|)",
+    "HA group ": r"/cluster/ha/groups(?:/.*|)",
+    "Ceph flags": r"/cluster/ceph/flags(?:/.*|)",
+}
+"""The beginning of a setting's name → the API paths that change it."""
 
 
 def as_people_left_it(observer: Observer, found: Snapshot, now: Snapshot) -> Snapshot:
@@ -44,3 +53,24 @@ def as_people_left_it(observer: Observer, found: Snapshot, now: Snapshot) -> Sna
 def moved(found: Mapping[str, str], meant: Mapping[str, str]) -> list[str]:
     """Return which guests people left elsewhere or stopped, in words."""
     return [f"{sid}: {was} → {meant[sid]}" for sid, was in sorted(found.items()) if meant[sid] != was]
+
+
+def settings_as_left(observer: Observer, found: Snapshot, now: Mapping[str, str]) -> dict[str, str]:
+    """Return the settings as they must be again: as found, but for those that people changed through the API.
+
+    We change none of these through the API ourselves. What was explained once is remembered.
+    """
+    paths = {
+        key: path
+        for key in {*found.settings, *now}
+        for start, path in _SET_BY_API.items()
+        if key.startswith(start) and found.settings.get(key) != now.get(key) and now.get(key) != settings.UNKNOWN
+    }
+    known = observer.changed_by_people
+    if found.configured_at and any((key, now.get(key)) not in known for key in paths):
+        for write in configuration.writes(observer, found.configured_at):
+            known |= {(key, now.get(key)): write.who for key, path in paths.items() if re.fullmatch(path, write.path)}
+    theirs = {key for key in paths if (key, now.get(key)) in known}
+    return {key: text for key, text in found.settings.items() if key not in theirs} | {
+        key: now[key] for key in theirs if key in now
+    }

@@ -119,12 +119,9 @@ def issued_to(certificate: bytes) -> str:
 
 
 def _inside(observer: Observer, guest: Guest, node: str) -> tuple[str | None, float | None]:
-    """Return a VM's host name, and the seconds by which its clock is ahead of ours; None for what it doesn't say.
-
-    Only guests whose agent the inventory uses are asked: others may have none, and PVE waits for it.
-    """
+    """Return a VM's host name, and the seconds by which its clock is ahead of ours; None for what it doesn't say."""
     site = observer.site
-    agent = site.inside(guest.sid, node) if node and (guest.agent or guest.canary) else None
+    agent = site.inside(guest.sid, node) if node and site.cluster.proxmox else None
     if not isinstance(agent, Agent):
         return None, None
     try:
@@ -176,7 +173,7 @@ def unobserved(guest: Guest, before: Marks) -> str:
         what
         for what, there in (
             ("its page (no `http` among its probes, or no text of it is always the same)", bool(before.pages)),
-            ("its host name (no `agent` among its probes, or no answer)", before.name is not None),
+            ("its host name (no guest agent answers)", before.name is not None),
             ("its clock", before.clock),
             ("whether it can write (no `canary`)", guest.canary),
         )

@@ -71,9 +71,9 @@ def needs(observer: Observer, nodes: Nodes) -> Answer:
                 yield f"bridge {bridge}"
             elif links(home).get(bridge) and not links(name)[bridge]:
                 yield f"a link behind bridge {bridge}"
-        # the guest started although its present node lacks this, too
-        if hardware.processors > 1 and processor(home)[0] >= hardware.processors > processor(name)[0]:
+        if hardware.processors > 1 and hardware.processors > processor(name)[0]:  # its home too, after a change
             yield f"{hardware.processors} processors"
+        # the guest started although its present node lacks this, too
         if hardware.features and (absent := hardware.features & processor(home)[1] - processor(name)[1]):
             yield f"a processor of type {hardware.processor} ({', '.join(sorted(absent))})"
         if hardware.machine and hardware.machine in machines(home) - machines(name):

@@ -64,7 +64,7 @@ def lifelines(observer: Observer) -> Answer:
 
 @check("services-outside", "The cluster doesn't need servers that only its own guests are", _ADVICE, after="lifelines")
 def services_outside(observer: Observer) -> Answer:
-    """The quorum device, storage servers, name servers and time servers."""
+    """The quorum device, storage servers, name servers, time servers, and the servers of the nodes' own mounts."""
     if not observer.site.cluster.proxmox:
         return not_there()
     needed = [*_quorum_device(observer), *_storages(observer), *_of_nodes(observer)]
@@ -112,11 +112,13 @@ def _storages(observer: Observer, *, holding_guests: bool = False) -> Iterator[S
 
 
 def _of_nodes(observer: Observer) -> Iterator[Service]:
-    """Yield the nodes' name servers and time servers, once for each set of them."""
+    """Yield the nodes' name servers, time servers and file servers, once for each set of them."""
     sets: dict[tuple[str, tuple[str, ...]], None] = {}
     for node in observer.site.nodes:
         sets["the name server", services.name_servers(node, observer.site.clock.deadline(READ))] = None
         sets["the time server", services.time_servers(node, observer.site.clock.deadline(READ))] = None
+        for target, address in services.file_servers(node, observer.site.clock.deadline(READ)).items():
+            sets[f"the server of the mount {target}", (address,)] = None
     yield from (Service(name, addresses) for name, addresses in sets if addresses)
 
 

@@ -60,6 +60,9 @@ class AsBefore:
                 line = {"condition": f"identity of {guest.sid} after its restart", "within": 0.0}
                 saw = f"not observed: {missing}"
                 self._observer.write("expect", {**line, "low": None, "high": None, "outcome": "not_there", "saw": saw})
+        # agents that the inventory doesn't name are only asked after a restart: there may be a thousand
+        watched = {guest.sid for guest in self._observer.site.guests if guest.pages or guest.agent or guest.canary}
+        running = {sid: node for sid, node in running.items() if sid in watched or sid in restarted}
         answers = self._compare(running, good=("yes",))
         changed = [guest for guest in self._observer.site.guests if guest.sid in answers.keys() - restarted.keys()]
         changed = [guest for guest in changed if answers[guest.sid].verdict == "no"]

@@ -121,7 +121,7 @@ class Injection:
         ring = corosync.Ring.of(survey.totem, device=bool(survey.device_votes))
         self.victims.update(victims if dies else ())
         changes = ring.settles if fault.reach.costs_membership else 0.0
-        news = fault.news.made_on(victims, majority=majority, changes=changes)
+        news = fault.causes().made_on(victims, majority=majority, changes=changes)
         self._watch.for_every_rule()
         may_reset = fault.may_reset or bool(fault.reach.nodes) or fault.reach.site_wide
         with self._watch.closely(victims), self.explained.by_fault(news, may_reset=may_reset):

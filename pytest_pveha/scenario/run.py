@@ -38,8 +38,9 @@ from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.ha import PASSING, all_known, nobody_moves
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.observe.people import as_people_left_it, moved
+from pytest_pveha.observe.people import as_people_left_it, moved, settings_as_left
 from pytest_pveha.observe.questions import Contact, Terminal
+from pytest_pveha.observe.settings import changed
 from pytest_pveha.observe.snapshot import (
     Snapshot,
     by_others,
@@ -485,11 +486,13 @@ class Run:
             left = with_settings(self.observer, patiently(self.observer))
             requested = self.observer.requested
             meant = as_people_left_it(self.observer, self.found, left)
+            meant = replace(meant, settings=settings_as_left(self.observer, self.found, left.settings))
             rows = {
                 "differences": differences(meant, left, requested),
                 "surroundings": surroundings(self.found, left, requested),
             }
             rows["surroundings"] += [f"by somebody else: guest {row}" for row in moved(self.found.guests, meant.guests)]
+            rows["surroundings"] += [f"by somebody else: {row}" for row in changed(self.found.settings, meant.settings)]
             configured = configuration.compare(
                 self.observer, self.found.configuration, self.found.configured_at, left.configuration
             )

@@ -221,6 +221,7 @@ def test_the_readers_lines_are_what_the_judge_measures(here: Here, folder: Path)
     bench = Bench(here, folder)
     try:
         until(lambda: bench.acknowledged() >= 15)
+        LiveClock().sleep(0.5)  # the last look must find new writes
     finally:
         bench.ledger.stop()
     assert bench.ledger.clear() == []

@@ -32,7 +32,7 @@ def site(monkeypatch):
     monkeypatch.setattr(as_before, "wait_until", lambda *_, **__: None)
     monkeypatch.setattr(as_before.same_guest, "read_marks", read_marks)
     monkeypatch.setattr(as_before.same_guest, "compare", compare)
-    guests = Guests(Guest(sid, "gold", None, ()) for sid in HOME)
+    guests = Guests(Guest(sid, "gold", None, (), canary=True) for sid in HOME)
     seen = {"service/vm:101": "started@n2", "service/vm:102": "started@n1"}
     observer = SimpleNamespace(
         site=SimpleNamespace(clock=LiveClock(), guests=guests), last=seen.get, write=lambda kind, data: None

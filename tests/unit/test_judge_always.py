@@ -25,6 +25,7 @@ from journal_builder import (
 )
 
 from pytest_pveha.judge.always import RULES, SINCE
+from pytest_pveha.judge.measures.durations import judge_downtime
 from pytest_pveha.judge.records import Took, gather
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.record.latency import step
@@ -520,3 +521,22 @@ def test_what_the_run_put_right_is_told() -> None:
     verdict = judge(chained([*run[:-3], *notes, *run[-3:]])).to_json()
     assert [test["repaired"] for test in verdict["tests"]] == [[], [text]]
     assert any(f"repaired by the run: {text}" in line for line in summary_lines(verdict))
+
+
+@pytest.mark.parametrize(
+    ("outage", "row", "counted"),
+    [
+        ((300, 304), task("qmsnapshot", "101", 295, 310), False),
+        ((300, 330), task("qmsnapshot", "101", 295, 310), True),
+        ((300, 304), task("qmsnapshot", "102", 295, 310), True),
+        ((300, 400), task("hastop", "101", 280, 281), False),
+        ((300, 304), task("hastop", "101", 320, 321), True),
+        ((0, 4), task("vzdump", "101", -20, 310), True),
+    ],
+)
+def test_an_outage_that_people_caused_is_no_downtime(outage, row, counted) -> None:
+    """Unless it outlasts their task, or began before it or with the fault."""
+    run = changed(without(without(accepted_run(), "samples"), "watch"), "tasks", tasks=[row])
+    facts = gather(chained([*run[:-3], *probed("tcp", "vm:101", outage), *run[-3:]])).tests[TEST]
+    facts.claimed_at = ns(450)
+    assert (judge_downtime(facts, "vm:101", {}).low > 3) is counted

@@ -40,6 +40,7 @@ LINES = {
     "crashed": ("kernel", "BUG: unable to handle page fault for address: ffffb1"),
     "program-crashed": ("kernel", "pmxcfs[1021]: segfault at 8 ip 0000649a sp 00007ffc error 4 in pmxcfs[649a+1b]"),
     "disk-failed": ("kernel", "I/O error, dev sda, sector 2048 op 0x1:(WRITE)"),
+    "container-killed": ("systemd", "pve-container@108.service: Main process exited, code=killed, status=9/KILL"),
     "daemon-failed": ("systemd", "pve-ha-lrm.service: Failed with result 'signal'."),
     "nvme-reset": ("kernel", "nvme nvme0: controller is down; will reset: CSTS=0xffffffff, PCI_STATUS=0x10"),
     "file-system-damaged": ("kernel", "EXT4-fs error (device dm-1): ext4_lookup:1851: inode #2: comm ls: bad"),

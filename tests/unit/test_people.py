@@ -1,4 +1,4 @@
-"""Guests that other people moved or stopped stay as they left them."""
+"""What other people moved, stopped or set stays as they left it."""
 
 from __future__ import annotations
 
@@ -10,8 +10,10 @@ import pytest
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.handles.cluster import RecentTask
+from pytest_pveha.handles.configuration import Write
+from pytest_pveha.observe import configuration
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.people import as_people_left_it, moved
+from pytest_pveha.observe.people import as_people_left_it, moved, settings_as_left
 from pytest_pveha.observe.snapshot import Snapshot
 
 FOUND = Snapshot(
@@ -54,3 +56,21 @@ def test_a_task_says_whose_work_it_is(sid: str, now: str, service: str, tasks: l
     assert (meant.services == there.services) is (stays or not service)
     watching.site.cluster.recent_tasks = lambda since, deadline: ()  # type: ignore[method-assign]
     assert as_people_left_it(watching, FOUND, there) == meant, "the cluster forgets its tasks"
+
+
+@pytest.mark.parametrize(
+    ("key", "path", "stays"),
+    [
+        ("datacenter option max_workers", "/cluster/options", True),
+        ("datacenter option max_workers", "/cluster/firewall/options", False),
+        ("HA rule home", "/cluster/ha/rules/home", True),
+        ("HA rule home", "/cluster/ha/resources/vm:101", False),
+        ("Ceph flags", "/cluster/ceph/flags", True),
+        ("in maintenance", "/cluster/options", False),
+    ],
+)
+def test_a_request_says_whose_setting_it_is(key: str, path: str, stays: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Without one, the setting must be as it was found."""
+    found, now = replace(FOUND, settings={key: "old"}, configured_at=1.0), {key: "new"}
+    monkeypatch.setattr(configuration, "writes", lambda observer, since: [Write("eve@pam", 2.0, path)])
+    assert settings_as_left(SimpleNamespace(changed_by_people={}), found, now) == {key: "new" if stays else "old"}

@@ -144,7 +144,6 @@ def test_a_bridge_without_a_link_is_named() -> None:
         ({"hostpci0": "mapping=gpu,pcie=1"}, "pci mapping gpu"),
         ({"cores": "8", "cpu": "cputype=x86-64-v2-AES,flags=+pcid"}, ""),
         ({"cores": "8", "cpu": "host"}, ""),
-        ({"cores": "64"}, ""),  # which n1 has not, either, and it runs there
         ({"cores": "16", "rootfs": "vault:subvol-101-disk-0,size=8G"}, ""),
         ({"virtiofs0": "logs,cache=auto"}, ""),
     ],
@@ -153,6 +152,12 @@ def test_what_keeps_a_guest_from_starting_on_a_smaller_node(config: dict[str, st
     """QEMU is not started with more processors than there are, nor with what they cannot do; a container is."""
     told = ("no", f"vm:101 needs {lacks}, missing on n2") if lacks else ("yes", ANY)
     assert asked(config, Node("n1"), Node("n2")) == told
+
+
+def test_more_processors_than_its_own_node_has_keep_a_guest_from_starting_anywhere() -> None:
+    """It runs on with what it had before somebody changed its configuration."""
+    lacks = "vm:101 needs 64 processors, missing on"
+    assert asked({"cores": "64"}, Node("n1"), Node("n2")) == ("no", f"{lacks} n1; {lacks} n2")
 
 
 def test_a_mapping_that_is_not_shown_is_no_answer() -> None:

@@ -26,10 +26,13 @@ def asked(
     reports: str = "",
     dns: str = "10.0.0.1 10.0.0.2",
     storage: str = "",
+    mounted: str = "",
 ) -> tuple[str, str]:
     """The answer where vm:107 has that configuration, reports that address, and that MAC answers for the device."""
 
     def command(deadline: object, *words: str) -> str:
+        if words == ("cat", "/proc/mounts"):
+            return mounted
         if words[0] == "cat":
             return "".join(f"nameserver {address}\n" for address in dns.split())
         if words[0] == "chronyc":
@@ -99,3 +102,10 @@ def test_a_storage_is_found_by_its_server() -> None:
     """An iSCSI portal has a port."""
     verdict, saw = asked(lifelines, config={"ipconfig0": "ip=10.0.0.2/24"}, storage="10.0.0.2:3260")
     assert (verdict, saw) == ("no", "the server of storage vault (10.0.0.2) is vm:107, of this cluster")
+
+
+def test_a_file_system_that_the_nodes_mount_from_a_guest_is_named() -> None:
+    """A node that boots waits for it, and the guest may wait for the node."""
+    mounted = "nas:/vm /mnt/vmstore nfs4 rw,vers=4.2,hard,addr=10.7.0.7 0 0\n"
+    verdict, saw = asked(services_outside, config={"ipconfig0": "ip=10.7.0.7/16"}, mounted=mounted)
+    assert (verdict, saw) == ("no", "the server of the mount /mnt/vmstore (10.7.0.7) is vm:107, of this cluster")

@@ -126,6 +126,8 @@ TESTED = ("pytest-pveha", "the faults are over (test of 1766300000.000)")
         (HANG, wrote(*LEFT, 5), True),
         (HANG, wrote(*TESTED, 4), False),
         (HANG, wrote(*TESTED, 6), True),
+        (("kernel", "I/O error, dev sda, sector 0 op 0x0:(READ) flags 0x80700"), [], True),
+        (("kernel", "I/O error, dev sr0, sector 0 op 0x0:(READ) flags 0x80700"), [], False),
         (("systemd", "fwupd-refresh.service: Failed with result 'exit-code'."), [], False),
     ],
 )

@@ -20,6 +20,12 @@ from pytest_pveha.judge.registry import Definition, HasSid, Measure
 LASTING: Final = 10 * SECOND
 """Good answers for this long (ns), or until the samples end, are a lasting recovery."""
 
+PAUSING: Final = ("qmsnapshot", "vzsnapshot", "vzdump")
+"""Types of tasks that may pause a guest."""
+
+STOPS: Final = 90 * SECOND
+"""Time (ns) in which HA stops a guest on request: two rounds, and a minute for its shutdown."""
+
 
 @dataclass(frozen=True, slots=True)
 class Recovery:
@@ -189,6 +195,7 @@ def judge_downtime(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
             raise Inconclusive(f"probe {name} was not asked before the fault")
         away = [outage for outage in outages(runs, limit) if begin is None or outage.end_low >= begin]
         away = [outage for outage in away if until is None or outage.start_low is None or outage.start_low < until]
+        away = [outage for outage in away if not _by_people(test, subject, outage)]
         if away and test.told(f"reboots/{subject}"):
             raise Inconclusive("the guest rebooted from inside meanwhile, so nobody knows which outage was its own")
         if any(outage.end_high is None for outage in away):
@@ -212,6 +219,25 @@ def judge_downtime(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
     if not spans:  # an outage shorter than the gap between two answers would not have been seen
         return Measured(0, 0, seconds_up(worst_gap), "s")
     return Measured(seconds_down((low + high) // 2), seconds_down(low), seconds_up(high), "s")
+
+
+def _by_people(test: TestFacts, sid: str, outage: Outage) -> bool:
+    """Return whether the outage lies within a snapshot or backup of the guest, or began when people had HA stop it.
+
+    Not if it may have begun with a fault, or before the task.
+    """
+    if outage.start_low is None:
+        return False
+    if any(fault.before is not None and abs(fault.before - outage.start_high) < LASTING for fault in test.faults):
+        return False
+    for task in test.tasks or ():
+        if task.id != sid.partition(":")[2] or outage.start_high < task.begin:
+            continue
+        if task.type == "hastop" and outage.start_low <= task.end + STOPS:
+            return True
+        if task.type in PAUSING and outage.end_high is not None and outage.end_low <= task.end:
+            return True
+    return False
 
 
 @Definition(

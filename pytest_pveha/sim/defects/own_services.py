@@ -72,3 +72,17 @@ def name_server_is_a_guest(site: Site) -> None:
 def time_server_is_a_guest(site: Site) -> None:
     _last_guest_has(site, "10.99.0.53")
     _every_node_has(site, "/etc/chrony/chrony.conf", "server 10.99.0.53 iburst\n")
+
+
+@defect(
+    "every node mounts a folder from a guest of this very cluster, by /etc/fstab",
+    "somebody needed a shared folder for scripts, and the file server was at hand",
+    caught_by=_READY,
+    verdict="rejected",
+    cause=r"the server of the mount /mnt/scripts \(10\.99\.0\.53\) is vm:107, of this cluster",
+    long=True,
+)
+def nodes_mount_from_a_guest(site: Site) -> None:
+    _last_guest_has(site, "10.99.0.53")
+    mount = "10.99.0.53:/scripts /mnt/scripts nfs4 rw,vers=4.2,hard,addr=10.99.0.53 0 0\n"
+    site.replace("file", lambda text, node, path: f"{text}{mount}" if path == "/proc/mounts" else text)

@@ -439,3 +439,21 @@ def migration_stalls_a_bystander(site: Site) -> None:
 )
 def writes_lost_at_a_reset(site: Site) -> None:
     site.replace("forgotten_seconds", lambda seconds, guest: 20.0)
+
+
+@defect(
+    "when a node is lost, a container on another one is killed, and runs again at once without any task",
+    "a watchdog script of the site kills and starts what it cannot reach",
+    caught_by=POWER_LOSS,
+    verdict="rejected",
+    cause=r"a container's process was killed: systemd: pve-container@106\.service",
+    site="containers",
+    long=True,
+)
+def container_killed_and_started(site: Site) -> None:
+    def bounce() -> None:
+        guest = site.world.guests[106]
+        site.kill_guest(guest)
+        site.world.guest_acts.run(guest, site.last_node)
+
+    site.on("node_lost", lambda node: site.after(20, bounce))

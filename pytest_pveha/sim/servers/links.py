@@ -59,7 +59,11 @@ def links_with_addresses(facts: Facts) -> list[dict[str, Any]]:
     for link in range(facts.world.spec.links):
         usual = carried.get(f"corosync{link}", f"enp{link + 1}s0")
         name = facts.world.points.ask("corosync_card", usual, facts.node, link)
-        card = {"ifname": name, "flags": ["BROADCAST", "MULTICAST", "UP", "LOWER_UP"], "addr_info": []}
+        card: dict[str, Any] = {"ifname": name, "flags": ["BROADCAST", "MULTICAST", "UP", "LOWER_UP"], "addr_info": []}
+        if "." in name:  # a VLAN, called after the card that it is on
+            below = name.partition(".")[0]
+            rows.setdefault(below, {**card, "ifname": below, "addr_info": []})
+            card |= {"link": below, "linkinfo": {"info_kind": "vlan"}}
         address = {"family": "inet", "local": facts.address(facts.node, link), "prefixlen": 24, "scope": "global"}
         rows.setdefault(name, card)["addr_info"].append(address)
     port = carried.get("guest", "eno1")

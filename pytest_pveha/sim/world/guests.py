@@ -293,6 +293,9 @@ class GuestActs:
             return
         self._canaries.ended(guest, process, clean=why in ("stopped", "shutdown"))
         self._storages.left(guest)
+        if why == "killed" and guest.kind == "ct":  # its lxc-start is the main process of pve-container@.service
+            text = f"pve-container@{guest.vmid}.service: Main process exited, code=killed, status=9/KILL"
+            self._world.log(self._world.nodes[node], "systemd", text, 1)
         self._world.truth("guest_process_stop", {"vmid": guest.vmid, "node": node, "pid": process.pid, "why": why})
         if process.answering:
             self._world.truth("guest_silent", {"vmid": guest.vmid, "node": node})

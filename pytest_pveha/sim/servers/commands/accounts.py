@@ -48,9 +48,10 @@ def _getent(call: Invocation) -> Result:
 
 
 def _hosts(facts: Facts, name: str) -> Result:
-    """Return the names of the nodes, as in /etc/hosts."""
-    node = facts.world.nodes.get(name)
-    if node is None:
+    """Look the name up in /etc/hosts."""
+    rows = (line.partition("#")[0].split() for line in (generated_files.content(facts, "/etc/hosts") or "").split("\n"))
+    row = next((row for row in rows if name in row[1:]), None)
+    if row is None:
         return Result(_UNKNOWN)
-    address = generated_files.known_at(facts, node)
-    return Result(out=f"{address:<15} STREAM {node.name}\n{address:<15} DGRAM  \n{address:<15} RAW    \n")
+    address = row[0]
+    return Result(out=f"{address:<15} STREAM {row[1]}\n{address:<15} DGRAM  \n{address:<15} RAW    \n")

@@ -94,6 +94,7 @@ def _neighbour(facts: Facts, address: str) -> str:
     """Return the neighbour entry of that address, with the MAC address of a guest or of a server that the nodes use."""
     world, pbs = facts.world, facts.world.pbs
     guests = [guest for guest in world.guests.values() if f"ip={address}/" in str(config_of(world, guest))]
+    guests += [guest for guest in world.guests.values() if world.network.guest_address(guest.vmid) == address]
     servers = {ROUTER, world.spec.qdevice_host, *(storage.spec.server for storage in world.storages)}
     if pbs.spec is not None and address == pbs.address:
         guests += [world.guests[pbs.guest]] if pbs.guest in world.guests else []
