@@ -126,7 +126,7 @@ def settled(observer: Observer, ask: Callable[[], CephStatus] | None = None) -> 
     """Return Ceph's status, and whether Ceph is whole.
 
     Wait a while if the status may be older than the OSD map, or if placement groups are inactive, as they are for some
-    seconds after a node has gone.
+    seconds after a node has gone. The mons don't answer then either, until they have elected a leader.
 
     Args:
         ask: returns the status; by default the nodes are asked.
@@ -138,14 +138,19 @@ def settled(observer: Observer, ask: Callable[[], CephStatus] | None = None) -> 
     deadline = clock.deadline(PATIENCE)
     with ExitStack() as waiting:
         while True:
-            latest = status(observer) if ask is None else _remembered(observer, ask)
             try:
-                answer = whole(observer, latest)
-            except SiteError as error:
-                answer = cant_tell(str(error))
-            passing = latest.inactive or (latest.clean and answer.verdict == "cant_tell")
-            if not passing or deadline.expired():
-                return latest, answer
+                latest = status(observer) if ask is None else _remembered(observer, ask)
+            except SiteError:
+                if deadline.expired() or not any(_lost(observer, node) for node in observer.site.nodes):
+                    raise
+            else:
+                try:
+                    answer = whole(observer, latest)
+                except SiteError as error:
+                    answer = cant_tell(str(error))
+                passing = latest.inactive or (latest.clean and answer.verdict == "cant_tell")
+                if not passing or deadline.expired():
+                    return latest, answer
             waiting.enter_context(observer.waiting())
             clock.sleep(1.0)
             observer.look()  # witnesses must not be without a look for long
