@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 
 from pytest_pveha.errors import CantTell, NotMet, SiteError
@@ -27,19 +27,20 @@ class AsBefore:
         self.checks = Again(observer)
         self._marks = same_guest.read_marks(observer, observer.site.guests)
 
-    def elsewhere(self, before: Snapshot, but: Collection[str]) -> dict[str, Answer]:
-        """Return the guests that HA has moved since ``before``, and that aren't the same on their new node.
-
-        At home they may be the same again. Guests that don't answer are left to the rules for every test.
-
-        Args:
-            but: guests that aren't asked.
-        """
+    def moved(self, before: Snapshot) -> dict[str, str]:
+        """Return the guests that HA was last seen to run on another node than ``before``, with that node."""
         places = {}
         for sid in self._observer.site.guests.sids:
             state, _, node = (self._observer.last(f"service/{sid}") or "").partition("@")
-            if state == "started" and sid not in but and before.services.get(sid) != f"started@{node}":
+            if state == "started" and before.services.get(sid) != f"started@{node}":
                 places[sid] = node
+        return places
+
+    def elsewhere(self, places: Mapping[str, str]) -> dict[str, Answer]:
+        """Return those of the guests that aren't the same on these nodes. At home they may be the same again.
+
+        Guests that don't answer are left to the rules for every test.
+        """
         answers = self._compare(places, good=("yes", "cant_tell"))
         return {sid: no(f"on {places[sid]} {answer.saw}") for sid, answer in answers.items() if answer.verdict == "no"}
 

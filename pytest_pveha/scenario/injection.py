@@ -54,7 +54,7 @@ class Injection:
         allow: raises UnsafeTarget if the test may not inject the fault on that target.
         interlock: raises PreflightRefused if the site would not survive that loss beside what is lost already.
         announce: tells people which nodes the fault takes away.
-        before_heal: looks at the site when the test is done with a fault, which is still in force.
+        before_heal: looks at the site when the test is done with its outermost fault, which is still in force.
     """
 
     def __init__(
@@ -134,7 +134,8 @@ class Injection:
                     yield
                     note_fences(observer, victims)
                     logs.note()
-                    self._before_heal()
+                    if not standing:
+                        self._before_heal()
             except WrongMachine as hit:  # the operator took these nodes down, not the cluster
                 self.victims.update(hit.nodes)
                 self.explained.add(fault.news.made_on(hit.nodes, majority=majority, changes=ring.settles))

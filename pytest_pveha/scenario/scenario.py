@@ -345,10 +345,14 @@ class Scenario:
                         self._observer.write("audit", line)
 
     def _examine_guests(self) -> None:
-        """Remember what is wrong with guests where they are now. It may not show once they are home again."""
-        self._watch.failed_requests()
-        if self._as_before is not None:
-            self._not_the_same |= self._as_before.elsewhere(self.before, but=self._not_the_same)
+        """Remember what is wrong with guests that HA has moved. It may not show once they are home again.
+
+        Asks nothing if none has moved, so that a cut of seconds doesn't last longer.
+        """
+        if self._as_before is not None and (moved := self._as_before.moved(self.before)):
+            self._watch.failed_requests()
+            unasked = {sid: node for sid, node in moved.items() if sid not in self._not_the_same}
+            self._not_the_same |= self._as_before.elsewhere(unasked)
 
     def _heal(self) -> None:
         try:

@@ -45,14 +45,14 @@ def site(monkeypatch):
 def test_a_guest_must_be_the_same_on_the_node_that_took_it_over(site):
     """That it is the same at home again doesn't help in an outage."""
     site.answers["vm:101", "n2"] = OTHER
-    elsewhere = site.before.elsewhere(BEFORE, but=())
+    elsewhere = site.before.elsewhere(site.before.moved(BEFORE))
     assert site.before.guests(site.scene, elsewhere) == no("vm:101: on n2 it shows another page")
 
 
 def test_a_guest_that_is_still_starting_is_not_another_one(site):
     """Its outage is measured."""
     site.answers["vm:101", "n2"] = cant_tell("it doesn't answer")
-    assert site.before.elsewhere(BEFORE, but=()) == {}
+    assert site.before.elsewhere(site.before.moved(BEFORE)) == {}
 
 
 def test_a_guest_that_changes_without_a_restart_leaves_one_test_open(site):

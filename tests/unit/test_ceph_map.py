@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import TimedOut
+from pytest_pveha.errors import Unreachable
 from pytest_pveha.observe.ceph_map import settled, told_by
 from pytest_pveha.observe.ceph_memory import CephMemory
 
@@ -32,7 +32,7 @@ def test_mons_get_time_for_an_election_after_a_node_has_gone(lost: bool) -> None
 
     def ask():
         if (answer := answers.pop()) is None:
-            raise TimedOut("no answer")
+            raise Unreachable("no answer")
         return answer
 
     clock = LiveClock()
@@ -44,5 +44,5 @@ def test_mons_get_time_for_an_election_after_a_node_has_gone(lost: bool) -> None
         waiting=nullcontext,
         look=lambda: None,
     )
-    with nullcontext() if lost else pytest.raises(TimedOut):
+    with nullcontext() if lost else pytest.raises(Unreachable):
         assert settled(observer, ask)[0] is status
