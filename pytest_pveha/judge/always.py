@@ -7,6 +7,7 @@ Method: docs/explanation/method.md, "Rules for every test".
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import combinations, pairwise
@@ -19,7 +20,7 @@ from pytest_pveha.judge.guest_history import BY_PEOPLE, MIGRATING, SOON, silence
 from pytest_pveha.judge.intervals import Span, changes, spells_of
 from pytest_pveha.judge.measured import counted, seconds_down, seconds_up
 from pytest_pveha.judge.measures.slowness import FEW, judge_answer_slowdown
-from pytest_pveha.judge.measures.writes import judge_double_runs, judge_write_stall, surely_lost
+from pytest_pveha.judge.measures.writes import judge_double_runs, judge_write_slowdown, judge_write_stall, surely_lost
 from pytest_pveha.judge.records import NEVER, PROCESSES, SECOND, Seen, TestFacts, mapping, real, strings, text
 
 SINCE: Final = 3
@@ -33,6 +34,9 @@ STOPPED: Final = ("request_stop", "stopped")
 
 TIMES_AWAY: Final = ("downtime", "recovery_time", "recovery_in_turn", "time_after_return")
 """Measures of how long a guest is away. A test that claims one has a time of its own for the guest."""
+
+NOISE: Final = 2
+"""By this factor a bystander's writes must miss the objective: a storage's load varies, and a run has many tests."""
 
 UNREAD: Final = 120 * SECOND
 """Where a living node's guests ran was not seen if its processes were unread for a longer time (ns)."""
@@ -241,7 +245,7 @@ def harm_to_bystanders(test: TestFacts) -> Iterator[Breach]:
     for sid, home in _bystanders(test).items():
         why = _restarted(test, sid)
         if hung.isdisjoint({sid, home}):
-            why = why or _silent(test, sid) or _slower(test, sid) or _stalled(test, sid)
+            why = why or _silent(test, sid) or _slower(test, sid) or _stalled(test, sid) or _crawls(test, sid)
         if why and test.tasks is None:
             raise Inconclusive(f"{sid}: {why}, and whether a task did that was not asked")
         if why:
@@ -250,13 +254,13 @@ def harm_to_bystanders(test: TestFacts) -> Iterator[Breach]:
 
 @rule
 def forgotten_writes(test: TestFacts) -> Iterator[Breach]:
-    """No canary loses a write that was read back as durable, unless it is replicated or the test judges its writes."""
+    """No canary loses a write that was read back as durable, unless the test judges its writes itself."""
     _nodes(test)
     canaries = mapping(test.scene.get("canaries"))
     if not canaries:
         raise NoSubject
     for sid in sorted(canaries.keys() - _claimed(test, "lost_writes", "data_loss")):
-        if mapping(canaries[sid]).get("replicated") is False and (lost := surely_lost(test, sid)):
+        if lost := surely_lost(test, sid):
             yield Breach(sid, lost, "writes that its disk had acknowledged are gone")
 
 
@@ -386,6 +390,19 @@ def _stalled(test: TestFacts, sid: str) -> str:
     except Inconclusive:
         return ""  # the audit canaries_write says why
     return f"its writes stalled for at least {stall:.0f} s (objective: {objective:g} s)" if stall > objective else ""
+
+
+def _crawls(test: TestFacts, sid: str) -> str:
+    """Return how much slower a canary writes after the heal. Ceph's recovery and people's tasks explain that."""
+    objective = real(test.scene.get("slowdown"))
+    on_ceph = mapping(mapping(test.scene.get("guests")).get(sid)).get("stall") is not None
+    if objective is None or on_ceph or any(re.fullmatch(BY_PEOPLE, task.type) for task in test.tasks or ()):
+        return ""
+    try:
+        times = judge_write_slowdown(test, sid, {})
+    except Inconclusive:
+        return ""  # it is no canary, or wrote too seldom
+    return f"its writes take {times} as long ({times.about})" if times.low > NOISE * objective else ""
 
 
 def _beyond(events: Sequence[Span], faults: Sequence[int], first: int) -> int:

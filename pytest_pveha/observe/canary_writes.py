@@ -160,7 +160,7 @@ class Reader:
         self._node = ""
         self._writes = DurableWrites()
         self._incarnation = ""
-        self._silent = False
+        self._silent = self._stalled = False
 
     def loop(self) -> None:
         """Read the canary at the given pace until the test is over."""
@@ -182,12 +182,15 @@ class Reader:
         return BUSY
 
     def last_look(self, patience: float) -> None:
-        """Read the canary a last time, and look for all durable writes. Its agent may need so many seconds to start."""
-        until = self._clock.deadline(patience)
+        """Read the canary a last time, and look for all durable writes. Its agent may need so many seconds to start.
+
+        Waits for the end of a stall, whose length would otherwise be unknown.
+        """
+        until, stalls = self._clock.deadline(patience), self._clock.deadline(RECOVERS)
         self._node = ""  # the guest may have moved since the last reading
         self.look(finally_=True)
         with self._observer.waiting():
-            while self._silent and not until.expired():
+            while not until.expired() if self._silent else self._stalled and not stalls.expired():
                 self._clock.sleep(AGAIN)
                 self.look(finally_=True)
 
@@ -218,7 +221,7 @@ class Reader:
         if (restarted or state.word != "writing") and not finally_:
             started = canary.start(self._deadline())
             self._write_about("start", started, saw=started.word)
-        self._incarnation = state.incarnation
+        self._incarnation, self._stalled = state.incarnation, self._writes.stalled(state)
 
     def _add(self, state: WriterStatus, text: str) -> None:
         for summary in self._writes.add(text, state):

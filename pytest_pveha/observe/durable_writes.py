@@ -67,6 +67,11 @@ class DurableWrites:
         writes._add(text, parse(text))
         return writes
 
+    def stalled(self, state: WriterStatus) -> bool:
+        """Whether the writer runs, and its last write was acknowledged more than a second ago."""
+        last = self._last_ack.get(state.incarnation)
+        return state.word == "writing" and last is not None and state.uptime - last > SECOND
+
     def left_in(self, other: DurableWrites) -> dict[str, Any]:
         """Say how many of these writes the other state of the ledger still has."""
         there = other._acknowledged

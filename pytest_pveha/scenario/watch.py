@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 
 from pytest_pveha.clock import SECOND
@@ -95,7 +95,7 @@ class Watch:
         rto = {guest.sid: objectives.rto.of(guest) for guest in site.guests}
         stall = {guest.sid: objectives.write_stall.of(guest) for guest in site.guests if site.has_ceph}
         canaries = [guest for guest in site.guests if guest.canary]
-        replicated = self._replicated(canaries)
+        rpo = {guest.sid: objectives.rpo.of(guest) for guest in self._replicated(canaries)}
         scene = {
             "nodes": list(nodes.names),
             "guests": {
@@ -103,7 +103,7 @@ class Watch:
                 for sid, was in sorted(self._before.guests.items())
             },
             "canaries": {
-                guest.sid: {"stall": objectives.write_stall.of(guest), "replicated": guest.sid in replicated}
+                guest.sid: {"stall": objectives.write_stall.of(guest), "rpo": rpo.get(guest.sid, 0.0)}
                 for guest in canaries
             },
             "slowdown": objectives.slowdown,
@@ -119,15 +119,13 @@ class Watch:
         self._vm_counters = VmCounters(self._observer)
         self._observer.add_listener(self._tasks)
 
-    def _replicated(self, guests: Collection[Guest]) -> set[str]:
-        """Return those of the guests that may start from a replica; all of them if the cluster doesn't say."""
-        site = self._observer.site
-        try:
-            jobs = site.replication.jobs(site.clock.deadline(READ)).values() if guests else ()
-        except SiteError:
-            return {guest.sid for guest in guests}
-        numbers = {str(job.vmid) for job in jobs}
-        return {guest.sid for guest in guests if guest.sid in site.replicated or guest.sid.partition(":")[2] in numbers}
+    def _replicated(self, guests: Collection[Guest]) -> list[Guest]:
+        """Return those of the guests that are replicated, by the inventory or by a job that the cluster lists."""
+        site, numbers = self._observer.site, set[str]()
+        if guests:
+            with suppress(SiteError):
+                numbers = {str(job.vmid) for job in site.replication.jobs(site.clock.deadline(READ)).values()}
+        return [guest for guest in guests if guest.sid in site.replicated or guest.sid.partition(":")[2] in numbers]
 
     def failed_requests(self) -> dict[str, Answer]:
         """Return the VMs whose disk requests have failed since the first fault."""

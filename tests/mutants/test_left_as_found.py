@@ -8,7 +8,7 @@ import pytest
 import whole_run
 from whole_run import Outcome
 
-from tests.mutants.sites import AT_HOME
+from tests.mutants.sites import AT_HOME, SITES
 
 SUITE = whole_run.ROOT / "suites" / "nodes" / "test_power_loss.py"
 
@@ -111,13 +111,24 @@ def test_pools_that_accept_writes_with_one_copy_are_named() -> None:
 @pytest.mark.proof
 def test_what_no_test_asked_is_found_when_the_run_ends() -> None:
     """`hardware-clock-jumps-on-a-bystander`: only the node that booted is asked after the test, the others later."""
-    outcome, _ = played(defects=["hardware-clock-jumps-on-a-bystander"])
+    outcome, page = played(defects=["hardware-clock-jumps-on-a-bystander"])
     verdicts = {test["id"]: test for test in outcome.verdict["tests"]}
     assert outcome.test("other-1")["verdict"] == "accepted", outcome.output
     assert (outcome.verdict["verdict"], verdicts["end"]["verdict"], outcome.exit_code) == ("rejected", "rejected", 1)
     assert "pve3: its hardware clock is 3600 s slow" in verdicts["end"]["reason"]
     assert "pve3: its hardware clock is" in outcome.output
-    assert "pve3: its hardware clock is" in (outcome.folder / "report.html").read_text()
+    assert "pve3: its hardware clock is" in page
+
+
+@pytest.mark.proof
+def test_a_replication_job_must_succeed_again_before_the_run_ends() -> None:
+    """`replication-fails-after-return`: a test excuses one failure, and a canary's replica what its RPO allows."""
+    blocks, simulator = SITES["replicas"]
+    outcome, _ = played(blocks, canaries=True, **simulator, defects=["replication-fails-after-return"])
+    assert outcome.test("other-1")["verdict"] == "accepted", outcome.output
+    (end,) = (test for test in outcome.verdict["tests"] if test["id"] == "end")
+    assert re.search(r"job 103-\d has failed \d times: out of space", end["reason"])
+    assert outcome.verdict["verdict"] == "rejected"
 
 
 def test_a_guest_that_the_run_had_to_start_is_told() -> None:

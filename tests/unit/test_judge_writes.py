@@ -14,7 +14,7 @@ from pytest_pveha.errors import Inconclusive
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.judge import always, data_loss, lost_writes, rebuild_slowdown, write_stall
 from pytest_pveha.judge.measures import writes as measures
-from pytest_pveha.judge.records import Fault, Seen, TestFacts
+from pytest_pveha.judge.records import Fault, Seen, Task, TestFacts
 from pytest_pveha.judge.registry import MEASURES
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.record.kinds import FIELDS
@@ -392,13 +392,21 @@ def test_whatever_a_line_says_nothing_is_raised(noise: dict[str, Any]) -> None:
 
 
 @pytest.mark.parametrize(
-    ("lost", "replicated", "claims", "breaches"),
-    [(7, False, [], [7]), (0, False, [], []), (7, True, [], []), (7, False, ["data_loss"], [])],
+    ("lost", "rpo", "down", "claims", "breaches"),
+    [
+        (7, 0, "pve1", [], [7]),
+        (0, 0, "pve1", [], []),
+        (7, 60, "pve1", [], []),
+        (7, 10, "pve1", [], [7]),
+        (7, 60, SID, [], [7]),
+        (7, 0, "pve1", ["data_loss"], []),
+    ],
 )
-def test_no_test_may_lose_writes(lost: int, replicated: bool, claims: list[str], breaches: list[int]) -> None:
-    """A replica lacks the last writes, and a test that claims a loss of data judges it itself."""
-    found = facts(HEALTHY[0], check(170, lost=lost))
-    found.scene = {"canaries": {SID: {"replicated": replicated}}}
+def test_no_test_may_lose_writes(lost: int, rpo: int, down: str, claims: list[str], breaches: list[int]) -> None:
+    """After its node's loss, a replica may lack the writes of its RPO. A test that claims a loss judges it itself."""
+    found = facts(HEALTHY[0], check(170, lost=lost, kept_ack=uptime(OLD, -20)))
+    found.faults[0].down = (down,)
+    found.scene = {"nodes": ["pve1"], "guests": {SID: {"was": "running@pve1"}}, "canaries": {SID: {"rpo": rpo}}}
     found.claims = [{"measure": measure, "subject": SID} for measure in claims]
     assert [breach.count for breach in always.forgotten_writes(found)] == breaches
 
@@ -412,3 +420,12 @@ def test_the_writes_of_a_bystander_must_not_stall(objective: int, claims: list[s
     found.claims, found.tasks = [{"measure": measure, "subject": SID} for measure in claims], []
     breaches = list(always.harm_to_bystanders(found))
     assert [breach.why.startswith("its writes stalled for at least 60 s") for breach in breaches] == [True] * harmed
+
+
+@pytest.mark.parametrize(("took", "tasks", "harmed"), [(80, [], 1), (4, [], 0), (80, [Task("vzdump", "102")], 0)])
+def test_the_writes_of_a_bystander_must_not_crawl(took: int, tasks: list[Task], harmed: int) -> None:
+    """Twice as slow may be noise, and a backup of any guest loads the storage."""
+    found = facts(HEALTHY[0], read(OLD, 310, 340, took=[[took, 151]]), check(341))
+    found.scene = {"nodes": ["pve2"], "guests": {SID: {"was": "running@pve2"}}, "slowdown": 1.5}
+    found.tasks = tasks
+    assert len(list(always.harm_to_bystanders(found))) == harmed

@@ -17,7 +17,7 @@ from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.intervals import spells_of
 from pytest_pveha.judge.measured import Measured, at_least, counted, number, seconds_down, seconds_up
 from pytest_pveha.judge.measures.process_overlaps import ran_on
-from pytest_pveha.judge.records import SECOND, TestFacts, integer, text
+from pytest_pveha.judge.records import SECOND, TestFacts, integer, mapping, real, text
 from pytest_pveha.judge.registry import UNWATCHED, Definition, HasSid, Measure
 
 STEP: Final = 10_000_000
@@ -108,8 +108,25 @@ def _of_canaries(guests: Iterable[HasCanary], params: dict[str, Any] | None = No
 
 
 def surely_lost(test: TestFacts, subject: str) -> int:
-    """Return how many writes that had been read back as durable were missing when they were looked for."""
-    return sum(max(0, integer(row.get("lost")) or 0) for row in _events(test, subject, "check"))
+    """Return how many writes that had been read back as durable were missing when they were looked for.
+
+    What a replica lacks within its RPO doesn't count.
+    """
+    lost = sum(max(0, integer(row.get("lost")) or 0) for row in _events(test, subject, "check"))
+    return 0 if lost and _within_rpo(test, subject) else lost
+
+
+def _within_rpo(test: TestFacts, subject: str) -> bool:
+    """Return whether the canary is replicated, HA recovered it from its node, and it lost no more than its RPO."""
+    rpo = real(mapping(mapping(test.scene.get("canaries")).get(subject)).get("rpo"))
+    home = text(mapping(mapping(test.scene.get("guests")).get(subject)).get("was")).partition("@")[2]
+    if not rpo or not (test.told(f"boots/{home}") or any(home in fault.down for fault in test.faults)):
+        return False
+    try:
+        most = judge_data_loss(test, subject, {}).high
+    except Inconclusive:
+        return False
+    return most is not None and most <= rpo
 
 
 def judge_lost_writes(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
@@ -135,6 +152,8 @@ def judge_lost_writes(test: TestFacts, subject: str, params: Mapping[str, Any]) 
     gone = _silent_later(test, subject)
     count = counted(lost + broken, None if gone else lost + broken)
     details = f"of {durable} that were durable" + (f", {broken} of them changed" if broken else "") + gone
+    if not lost and any(check.get("lost") for check in checks):
+        details += "; its replica lacked the last ones, within its RPO"
     return Measured(count.value, count.low, count.high, "count", about=details)
 
 

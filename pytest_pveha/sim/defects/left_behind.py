@@ -218,12 +218,8 @@ def network_file_rewritten_at_boot(site: Site) -> None:
 @defect(
     "after a node's return, the replication of a guest on another node fails",
     "the target's pool filled up with snapshots while a node was away",
-    caught_by=_POWER_LOSS,
+    caught_by=_TEST,
     verdict="rejected",
-    cause=r"audit ready found harm: Replicas are as fresh as promised: job 103-\d has failed .*out of space",
-    site="replicas",
-    left="Replicas are as fresh as promised.*",
-    long=True,
 )
 def replication_fails_after_return(site: Site) -> None:
     def full(error: str, job: Job) -> str:
