@@ -367,7 +367,7 @@ def answering(guests: Guests) -> Condition:
         bad, unseen, young, reasons = list[str](), list[str](), list[str](), list[str]()
         for guest in guests:
             since = answers.good_since(guest)
-            if since is None and _stopped_by_others(observer, guest.sid):
+            if answers.silent(guest) and _stopped_by_others(observer, guest.sid):
                 continue
             if since is None:
                 (bad if answers.silent(guest) else unseen).append(guest.sid)

@@ -171,7 +171,7 @@ def test_a_guest_that_cannot_be_asked_is_not_said_to_be_silent(error: SiteError 
     """A token that may not ask rejects no guest: whether it answers cannot be told."""
     site = Site(*[error] * 4)
     view = SimpleNamespace(manager=None)
-    observer: Any = SimpleNamespace(site=site, write=lambda kind, data: None, look=lambda: view)
+    observer: Any = SimpleNamespace(site=site, write=lambda kind, data: None, look=lambda: view, last={}.get)
     guest = Guest("vm:101", "gold", None, (), agent=True)
     probes = SlowProbes(observer)
     observer.guest_answers = GuestAnswers()
