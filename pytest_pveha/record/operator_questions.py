@@ -94,7 +94,10 @@ class Desk:
 
     def open(self) -> list[Question]:
         """Return the questions that wait for an answer, sorted by step."""
-        steps = sorted(path.stem for path in self._folder.glob("*.json"))
+        try:
+            steps = sorted(path.stem for path in self._folder.glob("*.json"))
+        except FileNotFoundError:  # the run has just deleted them
+            return []
         asked = [question for step in steps if (question := self.question(step)) is not None]
         return [question for question in asked if not question.settled and self.answer(question.step) is None]
 
