@@ -11,7 +11,7 @@ from pytest_pveha.handles.processor_types import LEVELS
 from pytest_pveha.observe.answer import Answer, no, not_there, yes
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.upkeep import same_version
-from pytest_pveha.readiness.check import check_of_nodes
+from pytest_pveha.readiness.check import check, check_of_nodes
 
 
 @check_of_nodes(
@@ -44,13 +44,13 @@ def _watchdogs(observer: Observer, nodes: Nodes) -> Answer:
     return no("; ".join(wrong)) if wrong else yes("; ".join(f"{name}: {runs}" for name, (runs, _) in found.items()))
 
 
-@check_of_nodes(
+@check(
     "processors",
     "HA guests find an equivalent processor wherever they may be live-migrated",
     "`qm set VMID --cpu x86-64-v2-AES`, or the newest type that all nodes support; it applies after a cold start",
     about="nodes",
 )
-def _processors(observer: Observer, nodes: Nodes) -> Answer:
+def _processors(observer: Observer) -> Answer:
     """After a live migration, a program keeps using the processor features that it found at its start, and crashes
     without them.
 
@@ -66,7 +66,7 @@ def _processors(observer: Observer, nodes: Nodes) -> Answer:
     for sid in sorted({*site.guests.sids} & view.manager.services.keys()):
         home = view.manager.services[sid].node
         if home in able and site.cluster.hardware(sid, home, deadline(READ)).as_its_node:
-            for name in sorted(may.get(sid, able.keys()) & set(nodes.names)):
+            for name in sorted(may.get(sid, able.keys()) & able.keys()):
                 if lacking := sorted(able[home] - able[name]):
                     wrong.append(f"{sid} may use features of {home} that {name} lacks: {', '.join(lacking)}")
     return no("; ".join(wrong)) if wrong else yes("no HA guest uses processor features that another node lacks")

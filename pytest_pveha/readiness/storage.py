@@ -12,14 +12,13 @@ from dataclasses import dataclass
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.handles import access, storages
-from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.guest_devices import Drive
 from pytest_pveha.handles.replication import Job, Status
 from pytest_pveha.handles.storages import HOLDS_GUESTS, Defined, Found
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, yes
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.storages import PATIENT
-from pytest_pveha.readiness.check import check, check_of_nodes
+from pytest_pveha.readiness.check import check
 
 FULL = 0.9
 """Share from which a storage counts as nearly full: thin volumes grow silently, and ZFS needs free space to work."""
@@ -35,14 +34,14 @@ SHOWN = 4
 """Maximum number of problems in an answer."""
 
 
-@check_of_nodes(
+@check(
     "disks",
     "HA guests can start on every node that may run them",
     "move the disk to a shared storage, or replicate it to each node that HA's rules allow; eject the medium, map the "
     "device",
     blocks=True,
 )
-def disks(observer: Observer, nodes: Nodes) -> Answer:
+def disks(observer: Observer) -> Answer:
     """Every disk and medium of an HA guest is replicated, or on a storage that every node has, and the guest uses no
     device of its node.
 
@@ -62,7 +61,7 @@ def disks(observer: Observer, nodes: Nodes) -> Answer:
         service = view.manager.services.get(guest.sid)
         if service is None:
             continue
-        allowed = may.get(guest.sid, there) & there
+        nodes = may.get(guest.sid, there) & there
         hardware = site.cluster.hardware(guest.sid, service.node, deadline(READ))
         wrong += [f"{guest.sid} has a device of {service.node} ({device})" for device in hardware.devices]
         for drive in hardware.drives:
@@ -85,13 +84,12 @@ def disks(observer: Observer, nodes: Nodes) -> Answer:
             if storage.replicable and not drive.medium:
                 jobs = site.replication.jobs(deadline(READ)) if jobs is None else jobs
                 mine = [job for job in jobs.values() if guest.sid.endswith(f":{job.vmid}")]
-                wrong += _unreplicated(guest.sid, drive, mine, allowed - {service.node})
+                wrong += _unreplicated(guest.sid, drive, mine, nodes - {service.node})
             elif not (storage.shared or drive.made_anew):
                 what = "holds an image on" if drive.medium else "is on"
                 wrong.append(f"{guest.sid} {drive.key} {what} {storage.name}, which is local to each node")
             else:
-                asked = allowed.intersection(nodes.names)
-                shared.append(_Shared(f"{guest.sid} {drive.key} is on", drive.volume, storage, asked))
+                shared.append(_Shared(f"{guest.sid} {drive.key} is on", drive.volume, storage, nodes))
     wrong += _not_everywhere(observer, shared)
     if wrong:
         more = f"; and {len(wrong) - SHOWN} more" if len(wrong) > SHOWN else ""
