@@ -19,6 +19,7 @@ from pytest_pveha.handles.bmc import sockets
 from pytest_pveha.handles.node import BmcIdentity, Node
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.reachable import answering
 
 BMC = 20.0
 """Seconds for a BMC to give its identity."""
@@ -136,10 +137,18 @@ def _shared(observer: Observer, node: Node, bmc: Mapping[str, str], matches: Ite
     for other in observer.site.nodes:
         if other.name == node.name or not matches:
             continue
-        for what, _, _, same in _compared(bmc, other.bmc_identity, in_band(observer, other)):
+        board = {} if _is_dead(observer, other) else in_band(observer, other)
+        for what, _, _, same in _compared(bmc, other.bmc_identity, board):
             if same and what in matches:
                 shared.setdefault(what, other.name)
     return shared
+
+
+def _is_dead(observer: Observer, node: Node) -> bool:
+    """Return whether the node has left the cluster and doesn't answer. Each command on it would wait ten seconds."""
+    if observer.last(f"membership/{node.name}") != "offline" or not node.addresses:
+        return False
+    return not answering(observer.site.clock, node.addresses)
 
 
 def _at_the_same_address(observer: Observer, node: Node) -> Node | None:

@@ -11,6 +11,7 @@ import pytest
 from pytest_pveha.clock import Deadline, LiveClock
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.node import BmcIdentity, Node
+from pytest_pveha.observe import identity
 from pytest_pveha.observe.identity import own_bmc, own_marks
 from pytest_pveha.observe.observer import Observer
 
@@ -30,6 +31,8 @@ class Board:
         self.name = name
         self.bmc_address: tuple[str, int] | None = None
         self.bmc_system = ""
+        self.addresses: tuple[tuple[str, int], ...] = ()
+        """Only boards that have left the cluster have any."""
         self.bmc = self
         self.bmc_identity = declared
         self._told = bmc
@@ -66,6 +69,7 @@ class _Site:
 class _Eyes:
     def __init__(self, *nodes: Board) -> None:
         self.site = _Site(nodes)
+        self.last = {f"membership/{node.name}": "offline" for node in nodes if node.addresses}.get
 
 
 def asked(bmc: dict[str, str], declared: BmcIdentity | None = None, *others: Board, **read: str) -> Any:
@@ -234,3 +238,12 @@ def test_one_bmc_may_have_several_machines() -> None:
     assert own_bmc(cast("Observer", _Eyes(one, other)), cast("Node", one)).verdict == "yes"
     other.bmc_system = "1"
     assert own_bmc(cast("Observer", _Eyes(one, other)), cast("Node", one)).verdict == "no"
+
+
+@pytest.mark.parametrize(("answers", "verdict"), [(True, "cant_tell"), (False, "yes")])
+def test_a_dead_node_is_not_asked_for_its_board(answers: bool, verdict: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Nobody watches the site during that wait. A node that is only cut off from corosync is still asked."""
+    monkeypatch.setattr(identity, "answering", lambda clock, places: list(places) * answers)
+    twin = Board({}, BmcIdentity(), "pve2", guid=GUID)
+    twin.addresses = (("192.0.2.2", 22),)
+    assert asked({"guid": GUID}, BmcIdentity(), twin, guid=GUID).verdict == verdict
