@@ -1,8 +1,8 @@
-"""What only QEMU's counters show of all VMs during a test: reboots from inside, and failed disk requests."""
+"""Find reboots from inside and failed disk requests of all VMs during a test, by QEMU's counters."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
 from pytest_pveha.clock import SECOND
@@ -18,8 +18,10 @@ SLACK = 2
 class VmCounters:
     """Compares the counters with those at its creation."""
 
-    def __init__(self, observer: Observer) -> None:
+    def __init__(self, observer: Observer, watched: Iterable[str] = ()) -> None:
+        """Read the counters. Guests in ``watched`` are listed as not proven if theirs can't be compared."""
         self._observer = observer
+        self._watched = tuple(watched) if observer.site.cluster.proxmox else ()
         self._before = {sid: (node, counts) for sid, node, counts in self._read()}
         self._since = observer.site.clock.now().mono
         self._failed: dict[str, Answer] = {}
@@ -27,7 +29,7 @@ class VmCounters:
     def failed(self) -> dict[str, Answer]:
         """Return the VMs whose disk requests have failed during the test, as far as this and earlier calls saw.
 
-        A QEMU takes its counts along when it ends, so call this before guests move.
+        The counts are lost when a QEMU process ends, so call this before guests move.
         """
         for sid, node, counts, before in self._compared():
             if before is not None and before.failed is None:
@@ -37,9 +39,19 @@ class VmCounters:
         return dict(self._failed)
 
     def stop(self) -> None:
-        """Write which VMs count their page faults anew in the same QEMU. ``judge.always`` excuses their outage."""
+        """Write which VMs have rebooted from inside, and whose failed disk requests are unknown."""
         now = self._observer.site.clock.now().mono
-        for sid, _, counts, before in self._compared():
+        compared = list(self._compared())
+        known = {
+            sid
+            for sid, _, counts, before in compared
+            if counts.failed is not None and (before is None or before.failed is not None)
+        }
+        if unknown := sorted({sid for sid in self._watched if sid.startswith("vm:")} - known):
+            saw = f"not observed: QEMU didn't report them for {', '.join(unknown)}"
+            line = {"condition": "no disk request of a VM fails", "within": 0.0, "low": None, "high": None}
+            self._observer.write("expect", {**line, "outcome": "not_there", "saw": saw})
+        for sid, _, counts, before in compared:
             if before is not None and counts.page_faults is not None and counts.page_faults < (before.page_faults or 0):
                 what = {"what": f"reboots/{sid}", "old": None, "new": "rebooted", "low": self._since, "high": now}
                 self._observer.write("seen", {**what, "source": "balloon driver"})

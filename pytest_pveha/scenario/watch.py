@@ -114,9 +114,10 @@ class Watch:
         others = [guest for guest in self._observer.site.guests if guest.probes]
         self._sampler.watch([replace(probe, slow=True) for guest in others for probe in _guest_probes(guest)])
         self._slow_probes.watch(probe for guest in site.guests for probe in slow_probes(self._observer, guest))
-        self.ledger.start(guest for guest in canaries if self._before.guests.get(guest.sid, "").startswith("running@"))
+        running = {sid for sid in site.guests.sids if self._before.guests.get(sid, "").startswith("running@")}
+        self.ledger.start(guest for guest in canaries if guest.sid in running)
         self._guest_processes = GuestProcesses(self._observer, nodes)
-        self._vm_counters = VmCounters(self._observer)
+        self._vm_counters = VmCounters(self._observer, running)
         self._observer.add_listener(self._tasks)
 
     def _replicated(self, guests: Collection[Guest]) -> list[Guest]:

@@ -16,10 +16,10 @@ def after_ten_minutes(before, now):
     cluster = SimpleNamespace(proxmox=True, vm_counts=lambda node, deadline: vms)
     observer = SimpleNamespace(
         site=SimpleNamespace(clock=clock, cluster=cluster, nodes=SimpleNamespace(names=("pve1",))),
-        write=lambda kind, data: lines.append(data["what"]),
+        write=lambda kind, data: lines.append(data.get("what") or data["saw"]),
         last=lambda what: "online",
     )
-    counters = VmCounters(observer)
+    counters = VmCounters(observer, ["vm:101"])
     time[0], vms["vm:101"] = 600 * SECOND, now
     return counters, lines, vms
 
@@ -53,3 +53,11 @@ def test_failures_are_remembered_when_their_qemu_ends():
     first = counters.failed()
     vms["vm:101"] = Counts(5, 60, 0)
     assert counters.failed() == first != {}
+
+
+@pytest.mark.parametrize(("before", "now"), [(0, None), (None, 0)])
+def test_a_missing_count_is_listed_as_not_observed(before, now):
+    """It must not look like zero failed requests."""
+    counters, lines, _ = after_ten_minutes(Counts(100, 50, before), Counts(700, 60, now))
+    counters.stop()
+    assert lines == ["not observed: QEMU didn't report them for vm:101"]
