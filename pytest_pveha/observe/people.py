@@ -18,11 +18,11 @@ _STOPS_ALL = "stopall"
 """A node that shuts down stops its guests by the same tasks (pve-manager, API2/Nodes.pm)."""
 _SET_BY_API = {
     "datacenter option ": r"/cluster/options",
-    "HA rule ": r"/cluster/ha/rules(?:/.*|)",
-    "HA group ": r"/cluster/ha/groups(?:/.*|)",
+    "HA rule ": r"/cluster/ha/rules{name}",
+    "HA group ": r"/cluster/ha/groups{name}",
     "Ceph flags": r"/cluster/ceph/flags(?:/.*|)",
 }
-"""The beginning of a setting's name → the API paths that change it."""
+"""The beginning of a setting's name → the API paths that change it. A request that creates one has no name."""
 
 
 def as_people_left_it(observer: Observer, found: Snapshot, now: Snapshot) -> Snapshot:
@@ -61,7 +61,7 @@ def settings_as_left(observer: Observer, found: Snapshot, now: Mapping[str, str]
     We change none of these through the API ourselves. What was explained once is remembered.
     """
     paths = {
-        key: path
+        key: path.format(name=f"(?:/{re.escape(key.removeprefix(start))}){'' if key in found.settings else '?'}")
         for key in {*found.settings, *now}
         for start, path in _SET_BY_API.items()
         if key.startswith(start) and found.settings.get(key) != now.get(key) and now.get(key) != settings.UNKNOWN

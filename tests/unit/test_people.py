@@ -65,6 +65,8 @@ def test_a_task_says_whose_work_it_is(sid: str, now: str, service: str, tasks: l
         ("datacenter option max_workers", "/cluster/firewall/options", False),
         ("HA rule home", "/cluster/ha/rules/home", True),
         ("HA rule home", "/cluster/ha/resources/vm:101", False),
+        ("HA rule home", "/cluster/ha/rules/other", False),
+        ("HA rule home", "/cluster/ha/rules", False),
         ("Ceph flags", "/cluster/ceph/flags", True),
         ("in maintenance", "/cluster/options", False),
     ],
