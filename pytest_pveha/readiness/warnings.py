@@ -79,8 +79,7 @@ def warnings(observer: Observer) -> Answer:
     told = [text for name, log in logs.items() for text in warned(name, log.known)]
     told += unknown({name: log.errors for name, log in logs.items()})
     told += [f"what else it warned of is not known: {log.trouble}" for log in logs.values() if log.trouble]
-    young = [f"{name} only since {moment(log.begins)}" for name, log in logs.items() if log.begins > since]
-    reach = f"since {moment(since)}" + (f" ({', '.join(young)})" if young else "")
+    reach = _reach(logs, since)
     return yes(f"{reach}: {'; '.join(told)}" if told else f"{reach} none warns of anything")
 
 
@@ -91,7 +90,7 @@ def warnings(observer: Observer) -> Answer:
     after="warnings",
 )
 def early_warnings(observer: Observer) -> Answer:
-    """Of the kinds in ``observe.news``, for a week at most."""
+    """Search the last week at most for the lines in ``observe.news``."""
     site = observer.site
     if not site.cluster.proxmox:
         return not_there()
@@ -102,14 +101,14 @@ def early_warnings(observer: Observer) -> Answer:
         return no("; ".join(found))
     if trouble := [*silent.values(), *(log.trouble for log in logs.values() if log.trouble)]:
         return cant_tell("; ".join(trouble))
-    return yes(f"none has since {moment(since)}")
+    return yes(f"no warning {_reach(logs, since)}")
 
 
 def unexplained(logs: Mapping[str, Sequence[JournalLine]]) -> dict[str, list[JournalLine]]:
     """Return each node's lines that are early warnings.
 
-    Left out is what came before a destructive test ended, because the run that made it may be unknown here; and what
-    planned work causes, if a node left or joined at that time.
+    Lines from before the last destructive test don't count, because another machine may have run that test. Nor do
+    lines that planned work causes, if a node left or joined at that time.
     """
     everything = [line for lines in logs.values() for line in lines]
     tested = max((line.at for line in everything if line.unit == OURS), default=-math.inf)
@@ -123,6 +122,12 @@ def unexplained(logs: Mapping[str, Sequence[JournalLine]]) -> dict[str, list[Jou
         return kind.warns == ALWAYS or not planned
 
     return {name: list(filter(warns, lines)) for name, lines in logs.items()}
+
+
+def _reach(logs: Mapping[str, Log], since: float) -> str:
+    """Return how far back the logs were read, and name the nodes whose log begins later."""
+    young = [f"{name} only since {moment(log.begins)}" for name, log in logs.items() if log.begins > since]
+    return f"since {moment(since)}" + (f" ({', '.join(young)})" if young else "")
 
 
 def _read_all(observer: Observer, since: float, until: float) -> tuple[dict[str, Log], dict[str, str]]:
