@@ -273,7 +273,7 @@ class Fault(ABC):
         return
 
     def causes(self) -> News:
-        """Return the ``news`` of this very fault."""
+        """Return the log lines that this fault causes; by default ``news``."""
         return self.news
 
     @abstractmethod

@@ -557,11 +557,6 @@ class Cluster:
             if (row.count("endtime", 0) or since) >= since
         )
 
-    def task_log(self, upid: str, node: str, deadline: Deadline, lines: int) -> tuple[str, ...]:
-        """Return the first lines of a task's log."""
-        rows = self._rows(api_path("nodes", node, "tasks", upid, "log"), deadline, limit=str(lines))
-        return tuple(row.word("t", "") for row in rows)
-
     def guest_identities(self, deadline: Callable[[], Deadline], guests: Mapping[str, GuestRow]) -> dict[str, str]:
         """Return the guest of each identifier that can prove a guest's identity: MAC addresses and board UUIDs in lower
         case.

@@ -21,7 +21,7 @@ from pytest_pveha.handles.leftovers import TAG
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.handles.shell_reading import Answers, Reading, printed, whatever_printed
-from pytest_pveha.handles.storages import mounts
+from pytest_pveha.handles.storages import MOUNTED_AT, mounts
 
 ENABLED, RUNS, MOUNTED, READ_ONLY = "enabled", "enabled and running", "mounted", "mounted read-only"
 USUAL = "usual"
@@ -61,9 +61,8 @@ _PASSING = frozenset({"lock", "parent", "tags", "description", "vmstate"})
 DISK = re.compile(r"(?:scsi|virtio|sata|ide|efidisk|tpmstate|mp|unused)\d+|rootfs")
 """Keys of a guest's disks. A migration with local disks may give them other volumes."""
 OPTIONS = " (options)"
-"""Ends the item with the other options of a disk, such as its cache mode, and that with the options of a mount."""
+"""Suffix of the items that hold the options of a disk or mount, such as the cache mode."""
 _OF_VOLUME = re.compile(r"(?:file|volume|format|size)=")
-_OF_STORAGES = "/mnt/pve/"
 _RISKY = frozenset({"ro", "soft", "softerr"})
 """Options with which a storage's mount refuses writes, or fails them when its server is slow (nfs(5))."""
 _RUNNING = "running"
@@ -140,7 +139,7 @@ def _state(answers: Answers, *, proxmox: bool) -> dict[str, str]:
         **{
             f"{mount.target}{OPTIONS}": ", ".join(sorted(_RISKY.intersection(mount.options))) or USUAL
             for mount in mounted
-            if mount.target.startswith(_OF_STORAGES)
+            if mount.target.startswith(MOUNTED_AT)
         },
         **{unit: RUNS if unit in running else ENABLED for unit in sorted(enabled) if TAG not in unit},
     }

@@ -13,7 +13,7 @@ from ipaddress import ip_address, ip_interface
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.storages import mounts
+from pytest_pveha.handles.storages import MOUNTED_AT, mounts
 
 _MAC = re.compile(r"(?:[0-9a-f]{2}:){5}[0-9a-f]{2}")
 _CONFIGURED = re.compile(r"\bip6?=([0-9a-fA-F.:]+)")
@@ -42,7 +42,7 @@ def file_servers(node: Node, deadline: Deadline) -> dict[str, str]:
     return {
         mount.target: address
         for mount in mounts(node.command(deadline, "cat", "/proc/mounts"))
-        if not mount.target.startswith("/mnt/pve/")
+        if not mount.target.startswith(MOUNTED_AT)
         for address in _remote([mount.option("addr") or ""])
     }
 

@@ -96,6 +96,10 @@ class Path:
     """Where the kernel says that."""
 
 
+MOUNTED_AT = "/mnt/pve/"
+"""The folder below which Proxmox VE mounts its storages."""
+
+
 @dataclass(frozen=True, slots=True)
 class Mount:
     """A line of /proc/mounts (proc_pid_mounts(5))."""

@@ -36,7 +36,7 @@ TIMES_AWAY: Final = ("downtime", "recovery_time", "recovery_in_turn", "time_afte
 """Measures of how long a guest is away. A test that claims one has a time of its own for the guest."""
 
 NOISE: Final = 2
-"""By this factor a bystander's writes must miss the objective: a storage's load varies, and a run has many tests."""
+"""A bystander's writes are too slow at this multiple of the objective. The margin allows for varying load."""
 
 UNREAD: Final = 120 * SECOND
 """Where a living node's guests ran was not seen if its processes were unread for a longer time (ns)."""

@@ -190,7 +190,7 @@ class Reader:
         self._node = ""  # the guest may have moved since the last reading
         self.look(finally_=True)
         with self._observer.waiting():
-            while not until.expired() if self._silent else self._stalled and not stalls.expired():
+            while (self._silent or self._stalled) and not (until if self._silent else stalls).expired():
                 self._clock.sleep(AGAIN)
                 self.look(finally_=True)
 

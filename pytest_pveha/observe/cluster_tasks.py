@@ -16,8 +16,11 @@ EVERY = 60
 SLACK = 5
 """Seconds by which a task's times may be off: they are whole seconds of its node's clock."""
 
-SHOWN, QUOTED, LINES = 3, 200, 500
-"""How many failed tasks are written, with how many characters of their error, from how many lines of their log."""
+SHOWN = 3
+"""Maximum number of failed tasks in the journal."""
+
+QUOTED = 200
+"""Maximum length of a task's error."""
 
 _TROUBLE = re.compile(r"ERROR: |failed|can't|unable", re.IGNORECASE)
 """A log line that says what went wrong (pve-guest-common, AbstractMigrate.pm, log)."""
@@ -52,7 +55,7 @@ class ClusterTasks:
             self._observer.write("tasks", {"tasks": rows, "took": took, "failed": self._failed()})
 
     def _failed(self) -> list[str]:
-        """Return the first tasks that failed, in words, one for each error. Consoles that were closed are left out."""
+        """Describe the first failed tasks, one per error. Ignore consoles, which often end with an error."""
         tasks = sorted((task for task, _ in self._tasks.values() if task.error), key=lambda task: task.began)
         first = {task.error: task for task in reversed(tasks) if not task.type.endswith(("proxy", "shell"))}
         return [
@@ -65,7 +68,7 @@ class ClusterTasks:
         site = self._observer.site
         if "migrat" in task.type:
             with suppress(SiteError):
-                log = site.cluster.task_log(task.upid, task.node, site.clock.deadline(READ), LINES)
+                log = site.copies.log(task.upid, task.node, site.clock.deadline(READ))
                 return next((line for line in log if _TROUBLE.search(line)), task.error)
         return task.error
 

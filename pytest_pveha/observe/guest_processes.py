@@ -19,8 +19,11 @@ EVERY = 15 * SECOND
 CALM, CALMLY = 120 * SECOND, 30 * SECOND
 """After so long without any new process, boot or silence, so many nanoseconds between two questions."""
 
-BOOTED, OFTEN = 60 * SECOND, 5 * SECOND
-"""For so long after its boot a node is asked this often (ns): it may start what it shouldn't. So is a silent one."""
+OFTEN = 5 * SECOND
+"""Nanoseconds between two questions to a node that is silent or has just booted, and may start a guest by mistake."""
+
+BOOTED = 60 * SECOND
+"""Nanoseconds for which a node counts as just booted."""
 
 PATIENCE = 5.0
 """Seconds for each answer."""

@@ -20,7 +20,7 @@ EVERY = 5.0
 """Seconds between two questions to a check that doesn't pass yet."""
 
 FRESH = 60 * SECOND
-"""Nanoseconds for which a check that has passed needn't be asked again when the run ends."""
+"""The end of a run skips checks that passed within this time (ns)."""
 
 
 class Again:

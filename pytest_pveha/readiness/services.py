@@ -64,7 +64,7 @@ def lifelines(observer: Observer) -> Answer:
 
 @check("services-outside", "The cluster doesn't need servers that only its own guests are", _ADVICE, after="lifelines")
 def services_outside(observer: Observer) -> Answer:
-    """The quorum device, storage servers, name servers, time servers, and the servers of the nodes' own mounts."""
+    """Check the quorum device and the servers for storage, names, time and the nodes' own mounts."""
     if not observer.site.cluster.proxmox:
         return not_there()
     needed = [*_quorum_device(observer), *_storages(observer), *_of_nodes(observer)]

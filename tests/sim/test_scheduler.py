@@ -121,7 +121,7 @@ def test_participants_take_turns_by_time_then_rank(place: Place) -> None:
 
 
 def test_a_side_thread_that_is_woken_ends_without_waiting(place: Place) -> None:
-    """Only its present sleep is cut short, and a thread that has ended may be woken, too."""
+    """Later sleeps take their full time. Waking a finished thread does nothing."""
     clock = place.clock()
 
     def side() -> None:

@@ -52,10 +52,10 @@ def test_it_tells_the_time_of_day() -> None:
 
 
 def test_a_thread_that_is_woken_ends_its_sleep() -> None:
-    """Also if it only falls asleep afterwards."""
+    """This also works if the thread goes to sleep after the call."""
     clock = LiveClock()
     begin = clock.now().mono
-    task = clock.spawn("sleeper", lambda: clock.sleep(HOUR))
+    task = clock.spawn("sleeper", lambda: clock.sleep(120))
     task.wake()
     task.join()
-    assert clock.now().mono - begin < HOUR * SECOND
+    assert clock.now().mono - begin < 120 * SECOND

@@ -21,9 +21,9 @@ def test_each_error_is_written_once_and_a_migration_with_its_log() -> None:
         RecentTask("vncproxy", "101", "eve@pam", 1, "n1", 5, "connection timed out"),
         RecentTask("qmstart", "103", "root@pam", 1, "n1", 1),
     ]
-    cluster = SimpleNamespace(proxmox=True, recent_tasks=lambda *_: tasks, task_log=lambda *_: LOG)
+    cluster = SimpleNamespace(proxmox=True, recent_tasks=lambda *_: tasks)
     lines = {}
-    site = SimpleNamespace(clock=LiveClock(), cluster=cluster)
+    site = SimpleNamespace(clock=LiveClock(), cluster=cluster, copies=SimpleNamespace(log=lambda *_: LOG))
     ClusterTasks(SimpleNamespace(site=site, write=lines.__setitem__)).write()
     assert lines["tasks"]["failed"] == [
         f"qmigrate 101 on n1: {LOG[1]}",
