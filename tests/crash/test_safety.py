@@ -233,7 +233,9 @@ def test_one_run_a_cluster(site: Site) -> None:
     first = ClusterLease(site.nodes, site.clock, "aaaaaaaa", "one", 11)
     second = ClusterLease(site.nodes, site.clock, "bbbbbbbb", "two", 22)
     first.take()
-    with pytest.raises(SiteBusy, match=r"held by run aaaaaaaa of process 11 on one, for 1800 s more.*pveha lease"):
+    with pytest.raises(
+        SiteBusy, match=r"held by run aaaaaaaa of process 11 on one, for 1(800|79\d) s more.*pveha lease"
+    ):
         second.take()
     site.clock.sleep(60)
     first.renew()

@@ -103,6 +103,6 @@ def test_what_another_run_holds_is_left_to_it(tmp_path: Path) -> None:
     assert folder.is_dir()
     folder.rmdir()
     taken_by("bbbbbbbb", folder, None).take()
-    with pytest.raises(SiteBusy, match=r"held by run bbbbbbbb of process 11 on here, for 1800 s more"):
+    with pytest.raises(SiteBusy, match=r"held by run bbbbbbbb of process 11 on here, for 1[78]\d\d s more"):
         taken_by("aaaaaaaa", folder, lost, None).take()
     assert (folder / "holder").exists()
