@@ -149,9 +149,10 @@ class Partition(Fault):
 
     def heal(self, observer: Observer) -> None:
         observer.site.cluster.shun(self.tag, frozenset())
-        remove_rules(observer, self.tag, self._lasting, self._may_reset)
-        for name in self._may_reset:
-            reset_given_up(observer, name, self.tag)
+        with observer.waiting():  # for nodes that have reset themselves, and answer only after their boot
+            remove_rules(observer, self.tag, self._lasting, self._may_reset)
+            for name in self._may_reset:
+                reset_given_up(observer, name, self.tag)
 
     def healed(self, observer: Observer) -> Answer:
         """Whether no rule is left, and no node keeps running that its watchdog failed to reset."""

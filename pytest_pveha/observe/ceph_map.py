@@ -137,6 +137,8 @@ def settled(observer: Observer, ask: Callable[[], CephStatus] | None = None) -> 
     clock = observer.site.clock
     deadline = clock.deadline(PATIENCE)
     with ExitStack() as waiting:
+        if any(_lost(observer, node) for node in observer.site.nodes):  # if it had the manager, questions hang
+            waiting.enter_context(observer.waiting())
         while True:
             try:
                 latest = status(observer) if ask is None else _remembered(observer, ask)

@@ -139,8 +139,10 @@ class Sampler:
         self.pace(SLOW)
 
     def pace(self, period: int) -> None:
-        """Set the nanoseconds between two questions, from the next one on."""
-        self._period = period
+        """Set the nanoseconds between two questions. A faster pace begins at once."""
+        faster, self._period = period < self._period, period
+        if faster and self._task is not None:
+            self._task.wake()
 
     def mark(self) -> None:
         """Write how long the answers took since the last call. What follows is measured by itself."""
@@ -173,6 +175,7 @@ class Sampler:
         if self._task is None:
             return
         self._stopping = True
+        self._task.wake()
         self._task.join()
         self._task = None
 
@@ -186,14 +189,14 @@ class Sampler:
                     probe for probe in self._probes if period == SLOW or not probe.slow or tick % (SLOW // period) == 0
                 ]
             self._send(probes, due)
-            self._listen(due, due + period * 9 // 10)  # the rest is for writing it down
-            self._settle(self._clock.now().mono + period)
+            end = due + period * 9 // 10  # the rest is for writing it down
+            for until in (*range(due + self._fast, end, self._fast), end):
+                if (soon := min(period, self._period)) < period:  # a silent probe doesn't hold up a faster pace
+                    break
+                self._listen(due, until)
+            self._settle(self._clock.now().mono + soon)
             tick += 1
-            due += period
-            now = self._clock.now().mono
-            if now > due:  # we were delayed: keep to the schedule, and let the journal show the gap
-                due += (now - due) // period * period
-            self._clock.sleep_until(due)
+            due = self._next_turn(due, period)
         if self._questions:
             self._listen(due, max(questions[-1].sent for questions in self._questions.values()) + PATIENCE)
             self._settle()
@@ -201,6 +204,17 @@ class Sampler:
             self._mark()
             for probe in self._probes:
                 self._flush(probe)
+
+    def _next_turn(self, last: int, period: int) -> int:
+        """Sleep until the next questions are due, and return that moment. The last ones were asked at that pace."""
+        due, now = last + period, self._clock.now().mono
+        if now > due:  # we were delayed: keep to the schedule, and let the journal show the gap
+            return due + (now - due) // period * period
+        while not self._stopping and (now := self._clock.now().mono) < due:
+            if self._period < period:
+                due = max(now, last + self._period)
+            self._clock.sleep_until(due)
+        return due
 
     def _ask(self, probes: list[Probe], due: int, until: int) -> None:
         """Ask each probe once, and wait for the answers until then."""

@@ -30,6 +30,9 @@ from pytest_pveha.scenario.objectives import Objectives
 BEFORE_FAULT = 5.0
 """Least seconds of fast probing before a test's first fault. The slowest probe is asked twice in that time."""
 
+SPARE = 2
+"""Questions before a test's first fault beyond those that are enough: the last ones may not be answered yet."""
+
 AGAIN = 2.0
 """Seconds before a later fault of the same test, in which the probes become fast again."""
 
@@ -155,7 +158,8 @@ class Watch:
     def take_baseline(self) -> None:
         """Wait until there are enough answers and writes to compare those after a fault with. Call it in ``fast``."""
         site = self._observer.site
-        site.clock.sleep(AGAIN if self._has_baseline else max(BEFORE_FAULT, ENOUGH / site.probes_per_second + 1))
+        first = max(BEFORE_FAULT, (ENOUGH + SPARE) / site.probes_per_second)
+        site.clock.sleep(AGAIN if self._has_baseline else first)
         self._has_baseline = True
         if self._writing_since is not None:
             site.clock.sleep_until(self._writing_since + CANARIES_WRITE)

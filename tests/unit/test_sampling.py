@@ -301,3 +301,21 @@ def test_who_has_just_fallen_silent_is_not_said_to_answer() -> None:
         clock.over = lambda: setattr(asking, "_stopping", True)
         asking._loop()
     assert told == [(1, "good", 0), (1190, "late", 0), (1990, "bad", 1100), (3290, "good", 2500)]
+
+
+def test_a_faster_pace_and_the_end_do_not_wait_for_the_slow_second(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The sampler is woken. With a slow pace of an hour, this test would otherwise hang."""
+    monkeypatch.setattr("pytest_pveha.observe.sampler.SLOW", 3600 * SECOND)
+    clock, heard = LiveClock(), Heard()
+    asking = Sampler(clock, heard)
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        server.settimeout(30)
+        asking.watch([Probe("tcp:vm:101", "vm:101", "127.0.0.1", server.getsockname()[1])])
+        server.accept()[0].close()
+        asking.fast()
+        for _ in range(3):
+            server.accept()[0].close()
+        asking.slow()
+        clock.sleep(0.3)
+        asking.stop()
+    assert sum(row["count"] for row in heard.samples()) >= 4
