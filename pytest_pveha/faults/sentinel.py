@@ -11,6 +11,7 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import HarmSeen, SiteError, StopAsked
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.handles.cluster import GuestRow, Membership
+from pytest_pveha.handles.power_offs import power_offs
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.observer import READ, View
 
@@ -240,7 +241,7 @@ class Sentinel:
             elif there.status == "stopped" and not there.lock:
                 if (down := self._is_down(sid, there.node)) is None:
                     hidden[sid] = was
-                elif down and not self._wished(sid):
+                elif down and not self._wished(sid) and not self._powered_off(sid, there.node):
                     where = f"ran on {was.node} and is stopped on {there.node}"
                     raise HarmSeen(f"{sid} {where}, while it was not to be touched: {_ENDS}")
         self._unlisted(hidden)
@@ -306,6 +307,16 @@ class Sentinel:
         except SiteError:
             return False
         return any(task.id == sid.partition(":")[2] and _STOPS.fullmatch(task.type) for task in tasks)
+
+    def _powered_off(self, sid: str, node: str) -> bool:
+        """Whether it is a VM that powered itself off."""
+        if not sid.startswith("vm:") or node not in self.site.nodes.names:
+            return False
+        try:
+            offs = power_offs(self.site.nodes[node], self._since, self.site.clock.deadline(READ))
+        except SiteError:
+            return False
+        return any(sid == f"vm:{vmid}" for vmid, _ in offs)
 
     def _data(self, now: int) -> None:
         try:

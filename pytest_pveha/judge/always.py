@@ -343,11 +343,11 @@ def _restarted(test: TestFacts, sid: str) -> str:
 
 
 def _powered_off(test: TestFacts, sid: str, end: Seen) -> bool:
-    """Return whether the guest may have shut itself down. No task or API request tells that from a crash.
+    """Return whether it is a container that may have shut itself down. Nothing on its node tells that from a crash.
 
-    Only a guest without HA stays off then. Until two minutes after a fault's heal, that fault is taken for the cause.
+    Only one without HA stays off then. Until two minutes after a fault's heal, that fault is taken for the cause.
     """
-    if mapping(mapping(test.scene.get("guests")).get(sid)).get("ha") is True:
+    if sid.startswith("vm:") or mapping(mapping(test.scene.get("guests")).get(sid)).get("ha") is True:
         return False
     soon = [(fault.before, (fault.heal_at or NEVER) + SOON) for fault in test.faults if fault.before is not None]
     again = any(end.low <= low < (test.claimed_at or NEVER) for low, _ in history.starts(test, sid))

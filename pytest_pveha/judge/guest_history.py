@@ -22,8 +22,9 @@ ASKED_FOR: Final = (*MOVING, "request_stop", "stopped", "request_start", "reques
 SOON: Final = 120 * SECOND
 """What happens to a guest within this time (ns) after a move or a heal is taken for a part of it."""
 
-BY_PEOPLE: Final = r"(qm|vz)(reboot|reset|suspend|pause|rollback|snapshot|restore|destroy)|vzdump|stopall"
-"""Types of tasks that may end or hold up a guest's process, and that HA never begins (qemu-server, pve-container)."""
+BY_PEOPLE: Final = r"(qm|vz)(reboot|reset|suspend|pause|rollback|snapshot|restore|destroy)|vzdump|stopall|poweroff"
+"""Types of tasks that may end or hold up a guest's process, and that HA never begins (qemu-server, pve-container).
+``poweroff`` is no task of the cluster: the VM powered itself off."""
 
 MIGRATING: Final = r"(qm?|vz)migrate"
 """Types of tasks that move a guest."""

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from contextlib import suppress
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.cluster import RecentTask
+from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.power_offs import power_offs
 from pytest_pveha.observe.observer import READ, Observer, View
 
 EVERY = 60
@@ -16,11 +19,17 @@ EVERY = 60
 SLACK = 5
 """Seconds by which a task's times may be off: they are whole seconds of its node's clock."""
 
+SHUTS_DOWN = 90
+"""Seconds before its power-off in which a guest may be shutting down: systemd's default time to stop a unit."""
+
 SHOWN = 3
 """Maximum number of failed tasks in the journal."""
 
 QUOTED = 200
 """Maximum length of a task's error."""
+
+_ASKS = re.compile(r"qm(?:shutdown|stop|reboot|igrate)|stopall|vzdump")
+"""Types of tasks that may ask a VM to shut down."""
 
 _TROUBLE = re.compile(r"ERROR: |failed|can't|unable", re.IGNORECASE)
 """A log line that says what went wrong (pve-guest-common, AbstractMigrate.pm, log)."""
@@ -40,8 +49,11 @@ class ClusterTasks:
             with suppress(SiteError):
                 self._read()
 
-    def write(self) -> None:
-        """Read the tasks a last time, and write them all. If they can't be read now, nothing is written."""
+    def write(self, vms_ended_on: Iterable[Node] = ()) -> None:
+        """Read the tasks a last time, and write them all. If they can't be read now, nothing is written.
+
+        A VM that powered itself off on one of these nodes is written like a task, of type ``poweroff``.
+        """
         with suppress(SiteError):
             self._read()
             now = self._observer.site.clock.now()
@@ -51,8 +63,29 @@ class ClusterTasks:
 
             tasks = [self._tasks[key] for key in sorted(self._tasks)]
             rows = [[task.type, task.id, task.node, mono(task.began - SLACK), mono(end + SLACK)] for task, end in tasks]
+            rows += [
+                ["poweroff", vmid, node.name, mono(at - SHUTS_DOWN), mono(at + SLACK)]
+                for node in vms_ended_on
+                for vmid, at in self._power_offs(node)
+            ]
             took = sorted([task.type, task.id, task.took] for task, _ in tasks if task.took is not None)
             self._observer.write("tasks", {"tasks": rows, "took": took, "failed": self._failed()})
+
+    def _power_offs(self, node: Node) -> list[tuple[str, int]]:
+        """Return the power-offs that no task asked for. A guest that obeys one powers itself off, too."""
+        try:
+            offs = power_offs(node, self._since, self._observer.site.clock.deadline(READ))
+        except SiteError:
+            return []
+        asking = [(task, end) for task, end in self._tasks.values() if _ASKS.fullmatch(task.type)]
+        return [
+            (vmid, at)
+            for vmid, at in offs
+            if not any(
+                task.id in ("", vmid) and task.node == node.name and task.began - SLACK <= at <= end + SHUTS_DOWN
+                for task, end in asking
+            )
+        ]
 
     def _failed(self) -> list[str]:
         """Describe the first failed tasks, one per error. Ignore consoles, which often end with an error."""

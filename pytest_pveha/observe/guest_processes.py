@@ -47,6 +47,8 @@ class GuestProcesses:
         self._silent: set[str] = set()
         self._booted: dict[str, int] = {}
         """Node → when its last boot was noticed (mono ns)."""
+        self.vms_ended_on: set[str] = set()
+        """Nodes on which a VM's process ended while the node ran on."""
         for name in nodes.names:
             self._streaks.expect(name)
         self._task = self._clock.spawn("guest-processes", self._loop)
@@ -103,6 +105,8 @@ class GuestProcesses:
                 continue
             if sid in before:
                 self._write(sid, node, "running", "gone", since, min(answered, max(since, high)))
+                if sid.startswith("vm:") and self._boots[node][1] == processes.boot_id:
+                    self.vms_ended_on.add(node)
             if sid in now:
                 low = max(since, low)
                 self._write(sid, node, "gone", "running", low, max(low, high))

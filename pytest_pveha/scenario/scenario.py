@@ -387,7 +387,7 @@ class Scenario:
             with self._clock.shielded():
                 if self._session.touched:
                     with suppress(EvidenceError):  # the run ends for that anyway
-                        self._watch.note_tasks()
+                        self._watch.note_tasks(self._injection.victims)
                 self._watch.stop()
             self._injection.explained.stop()
             self._session.close()

@@ -135,9 +135,10 @@ class Watch:
         """Return the VMs whose disk requests have failed since the first fault."""
         return {} if self._vm_counters is None else self._vm_counters.failed()
 
-    def note_tasks(self) -> None:
-        """Write which tasks the cluster ran during the test."""
-        self._tasks.write()
+    def note_tasks(self, victims: Collection[str]) -> None:
+        """Write which tasks the cluster ran during the test. VMs on these nodes didn't end of their own accord."""
+        ended = () if self._guest_processes is None else self._guest_processes.vms_ended_on.difference(victims)
+        self._tasks.write([node for node in self._observer.site.nodes if node.name in ended])
 
     def mark(self) -> None:
         """Write how long the answers took so far: what follows is measured by itself."""

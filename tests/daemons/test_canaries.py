@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from contextlib import nullcontext
 from itertools import pairwise
 from pathlib import Path
 from types import SimpleNamespace
@@ -54,7 +55,9 @@ class Site:
             guests=SimpleNamespace(sids=(SID,)),
             cluster=SimpleNamespace(guests=lambda deadline: {SID: SimpleNamespace(node="pve1")}),
         )
-        observer: Any = SimpleNamespace(site=site, write=lambda kind, data: self.lines.append(data))
+        observer: Any = SimpleNamespace(
+            site=site, write=lambda kind, data: self.lines.append(data), waiting=nullcontext
+        )
         self.ledger = Ledger(observer, "0a1b2c3d")
         self.ledger.closely()
         self.ledger.start([Guest(SID, "gold", None, (), canary=True, canary_folder=FOLDER)])

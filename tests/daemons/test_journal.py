@@ -16,6 +16,7 @@ from pytest_pveha.handles import system, watchdog
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.logs import read_and_mark, whole_journal
 from pytest_pveha.handles.node import JournalLine, Node
+from pytest_pveha.handles.power_offs import power_offs
 from pytest_pveha.inventory import load
 from pytest_pveha.wire.ssh import quote
 from tests.sim.servers_kit import PlayingGate, small_site
@@ -292,3 +293,16 @@ def test_a_journal_that_keeps_nothing(node: Node) -> None:
         whole_journal(node, now(node) - 1, ample())
     node.act(ample(), "rm", "/etc/systemd/journald.conf.d/none.conf")
     node.act(ample(), "systemctl", "restart", "systemd-journald")
+
+
+@pytest.mark.daemons
+def test_a_power_off_is_told_by_the_command_line_of_its_cleanup(node: Node) -> None:
+    """qmeventd's children write to its stream. journald stores the command line of each, and not the daemon's."""
+    qm = '#!/usr/bin/perl\nwarn "Starting cleanup for $ARGV[1]\\n"; sleep 1; warn "Finished cleanup for $ARGV[1]\\n";'
+    assert node.ssh.run("cat >/root/qm && chmod +x /root/qm", deadline=ample(), input=qm.encode()).exit_status == 0
+    begun = float(node.command(ample(), "date", "+%s"))
+    ends = "/root/qm cleanup 101 0 0; /root/qm cleanup 102 1 1; /root/qm cleanup 103 1 0; true"
+    node.act(ample(), "systemd-run", "--quiet", "--wait", "-p", "SyslogIdentifier=qmeventd", "sh", "-c", ends)
+    ((vmid, at),) = power_offs(node, begun, ample())
+    assert vmid == "102"
+    assert begun + 1 <= at <= float(node.command(ample(), "date", "+%s"))

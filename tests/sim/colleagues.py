@@ -165,3 +165,9 @@ def vm_reboots_itself(site: Site) -> None:
 def container_reboots_itself(site: Site) -> None:
     # between two rounds of the LRM, which would start it by a task if it saw it stopped
     _once_a_node_is_lost(site, 22.0, lambda: site.world.guest_acts.reboot(*_bystander(site, "ct", ha=True)))
+
+
+@defect("the administrators of two VMs, with and without HA, power them off from inside")
+def vms_power_themselves_off(site: Site) -> None:
+    for ha in (True, False):
+        _once_a_node_is_lost(site, 20.0, lambda ha=ha: site.shut_guest_down(_bystander(site, "vm", ha=ha)[0]))

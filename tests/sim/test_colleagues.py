@@ -27,9 +27,10 @@ ADMINISTRATORS = ("types_qm_set", "clicks", "backs_up", "moves_a_guest", "create
     ("names", "told"),
     [
         (ADMINISTRATORS, (r"vm:\d+: cores is new \(root@pam\)", r"guest vm:10\d: running@pve\d → running@pve\d")),
-        (("vm_reboots_itself", "container_reboots_itself"), ()),
+        pytest.param(("vm_reboots_itself", "container_reboots_itself"), (), marks=pytest.mark.proof),
+        (("vms_power_themselves_off", "container_reboots_itself"), ()),
     ],
-    ids=["administrators", "guests-reboot"],
+    ids=["administrators", "guests-reboot", "guests-power-off"],
 )
 def test_their_work_is_no_harm(names: tuple[str, ...], told: tuple[str, ...]) -> None:
     """What Proxmox VE logs explains backups, edits, new guests, migrations and reboots. Nothing is undone."""

@@ -1,8 +1,9 @@
-"""Tasks that failed during a test are written with their cause."""
+"""The tasks of a test: those that failed with their cause, and guests that powered themselves off."""
 
+import json
 from types import SimpleNamespace
 
-from pytest_pveha.clock import LiveClock
+from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.handles.cluster import RecentTask
 from pytest_pveha.observe.cluster_tasks import ClusterTasks
 
@@ -29,3 +30,19 @@ def test_each_error_is_written_once_and_a_migration_with_its_log() -> None:
         f"qmigrate 101 on n1: {LOG[1]}",
         "qmstart 102 on n1: storage 'vault' is not online",
     ]
+
+
+def test_a_power_off_is_the_guests_own_unless_a_task_asked_for_it() -> None:
+    """HA relocates 102 by a shutdown, and that downtime must be judged. 103 crashed, and 104 got a signal."""
+    now = int(LiveClock().now().utc / SECOND)
+    entries = [
+        {"_CMDLINE": f"/usr/bin/perl /usr/sbin/qm cleanup {flags}", "_PID": "7", "__REALTIME_TIMESTAMP": f"{now}000000"}
+        for flags in ("101 1 1", "101 1 1", "102 1 1", "103 0 0", "104 1 0")
+    ]
+    journal = "\n".join([*map(json.dumps, entries), "{}", "[]", "half a li"])
+    tasks = [RecentTask("qmshutdown", "102", "root@pam", 9, "n1", now - 8)]
+    cluster = SimpleNamespace(proxmox=True, recent_tasks=lambda *_: tasks)
+    lines = {}
+    observer = SimpleNamespace(site=SimpleNamespace(clock=LiveClock(), cluster=cluster), write=lines.__setitem__)
+    ClusterTasks(observer).write([SimpleNamespace(name="n1", command=lambda *_: journal)])
+    assert [row[:3] for row in lines["tasks"]["tasks"]] == [["qmshutdown", "102", "n1"], ["poweroff", "101", "n1"]]

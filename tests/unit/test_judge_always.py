@@ -383,16 +383,18 @@ def test_a_bystander_must_not_be_restarted(sid: str, at: int) -> None:
 @pytest.mark.parametrize(
     ("sid", "moments", "harmed"),
     [
-        ("vm:107", (400, 520), False),
-        ("vm:107", (300, 520), True),
-        ("vm:107", (400, 410), True),
-        ("vm:103", (400, 520), True),
+        ("ct:107", (400, 520), False),
+        ("ct:107", (300, 520), True),
+        ("ct:103", (400, 520), True),
+        ("vm:107", (400, 520), True),
     ],
-    ids=["own-shutdown", "soon-after-the-heal", "restarted", "under-ha"],
+    ids=["own-shutdown", "soon-after-the-heal", "under-ha", "vm-without-evidence"],
 )
-def test_a_guest_may_shut_itself_down(sid: str, moments: tuple[int, int], harmed: bool) -> None:
+def test_a_container_may_shut_itself_down(sid: str, moments: tuple[int, int], harmed: bool) -> None:
     """It then stays off until the run restores the site."""
-    entries = [*changed(accepted_run(), "scene", guests=BESIDE), *runs(sid, "pve2", -20, *moments)]
+    guests = {"vm:101": HOME, sid: BESIDE[sid.replace("ct", "vm")]}
+    run = changed(accepted_run(), "tasks", tasks=[task("vzstart", sid[3:], 515, 525)])
+    entries = [*changed(run, "scene", guests=guests), *runs(sid, "pve2", -20, *moments)]
     facts = gather(chained(entries)).tests[TEST]
     facts.faults[0].heal_at, facts.claimed_at = ns(200), ns(500)
     assert [breach.subject for breach in RULES["harm_to_bystanders"](facts)] == [sid] * harmed
@@ -540,3 +542,10 @@ def test_an_outage_that_people_caused_is_no_downtime(outage, row, counted) -> No
     facts = gather(chained([*run[:-3], *probed("tcp", "vm:101", outage), *run[-3:]])).tests[TEST]
     facts.claimed_at = ns(450)
     assert (judge_downtime(facts, "vm:101", {}).low > 3) is counted
+
+
+def test_a_vm_that_powered_itself_off_was_not_harmed() -> None:
+    """Also during the fault, and if HA starts it again. Another VM's power-off explains nothing."""
+    ended = runs("vm:103", "pve2", -20, 100, 110)
+    assert beside(*ended, tasks=[task("poweroff", "103", 10, 105)])["verdict"] == "accepted"
+    assert "its process ended on pve2" in beside(*ended, tasks=[task("poweroff", "107", 10, 105)])["reason"]

@@ -96,6 +96,10 @@ class Host:
             raise Unreachable("no SSH")
         return Processes(self.of.processes, "a boot", NOW, NOW)
 
+    def command(self, deadline: Deadline, *words: str) -> str:
+        """Its journal tells of no power-off."""
+        return ""
+
 
 @dataclass
 class Talk:

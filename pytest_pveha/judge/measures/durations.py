@@ -222,7 +222,7 @@ def judge_downtime(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
 
 
 def _by_people(test: TestFacts, sid: str, outage: Outage) -> bool:
-    """Return whether the outage lies within a snapshot or backup of the guest, or began when people had HA stop it.
+    """Return whether the outage lies within a snapshot or backup of the guest, or began when people shut it down.
 
     Not if it may have begun with a fault, or before the task.
     """
@@ -234,6 +234,8 @@ def _by_people(test: TestFacts, sid: str, outage: Outage) -> bool:
         if task.id != sid.partition(":")[2] or outage.start_high < task.begin:
             continue
         if task.type == "hastop" and outage.start_low <= task.end + STOPS:
+            return True
+        if task.type == "poweroff" and outage.start_low <= task.end:
             return True
         if task.type in PAUSING and outage.end_high is not None and outage.end_low <= task.end:
             return True

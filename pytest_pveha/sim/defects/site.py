@@ -131,6 +131,16 @@ class Site:
         for name in list(guest.processes):
             self.world.kill_guest(guest.vmid, name)
 
+    def shut_guest_down(self, guest: Guest) -> None:
+        """Somebody inside the guest powers it off."""
+        for name in list(guest.processes):
+            self.world.guest_acts.power_off(guest, self.world.nodes[name])
+
+    def reboot_guest(self, guest: Guest) -> None:
+        """Somebody inside the guest reboots it."""
+        for name in list(guest.processes):
+            self.world.guest_acts.reboot(guest, self.world.nodes[name])
+
     def log(self, node: Node, program: str, text: str) -> None:
         """That program writes a line to the node's journal."""
         self.world.log(node, program, text)

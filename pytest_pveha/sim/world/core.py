@@ -127,7 +127,7 @@ class Core(ABC):
 
     # journals and tasks
 
-    def log(self, node: Node, ident: str, text: str, pid: int | None = None, unit: str = "") -> None:
+    def log(self, node: Node, ident: str, text: str, pid: int | None = None, unit: str = "", command: str = "") -> None:
         """Add a line to the node's journal, by the unit's main process unless a pid is given.
 
         Args:
@@ -138,7 +138,7 @@ class Core(ABC):
         unit = unit or UNIT_OF.get(ident, ident)
         main = node.units.get(unit)
         number = pid if pid is not None else main.pid if main else 0
-        node.journal.append(JournalLine(self.timeline.now, unit, number, text, ident, node.boot_id))
+        node.journal.append(JournalLine(self.timeline.now, unit, number, text, ident, node.boot_id, command=command))
 
     def new_pid(self, node: Node) -> int:
         """Return a pid that the node has not used since its boot."""

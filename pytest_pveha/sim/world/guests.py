@@ -24,6 +24,8 @@ Ended = Callable[[bool], None]
 By = tuple[str, int]
 """Who writes to the journal: identifier and pid."""
 
+_CLEANUP = {"shutdown": "1 1", "stopped": "1 0", "killed": "0 0"}
+"""Why a VM ended → what qmeventd tells ``qm cleanup``: whether that was in good order, and whether the guest asked."""
 _MIB = 1 << 20
 _AGENT = 0.6
 """The part of the boot time after which the agent answers."""
@@ -152,6 +154,18 @@ class GuestActs:
         self._world.timeline.after(boot * _AGENT, lambda: self._agent(guest, process), "the agent answers")
         self._world.timeline.after(boot, lambda: self.answer(guest, process), "the application answers")
 
+    def power_off(self, guest: Guest, node: Node) -> None:
+        """Shut the guest down as from inside, without a task: first its application ends, then its process."""
+        process = guest.processes[node.name]
+        self.fall_silent(guest, process)
+        process.agent_up = False
+
+        def off() -> None:
+            if guest.processes.get(node.name) is process:
+                self.gone(guest, node.name, "shutdown")
+
+        self._world.on(node, guest.spec.shutdown_seconds, off, f"{guest.sid} powers itself off")
+
     def stop(self, guest: Guest, node: Node, user: str, ended: Ended, by: By) -> Task:
         """Kill the guest's process on the node; then call ``ended``."""
         return self._halt(guest, node, user, ended, by, "stop", self._rng.uniform(0.3, 1.0))
@@ -168,7 +182,7 @@ class GuestActs:
         self._say(node, by, f"<{user}> starting task {task.upid}")
 
         def stopped() -> None:
-            self.gone(guest, node.name, "stopped")
+            self.gone(guest, node.name, "stopped", obeyed=how == "shutdown" and guest.spec.acpi)
             self._end(node, task, "OK", by)
             ended(True)
 
@@ -286,8 +300,8 @@ class GuestActs:
             self._world.timeline.after(boot * _AGENT, lambda: self._agent(guest, new), "the agent answers")
             self._world.timeline.after(boot, lambda: self.answer(guest, new), "the application answers")
 
-    def gone(self, guest: Guest, node: str, why: str) -> None:
-        """Remove the guest's process from the node."""
+    def gone(self, guest: Guest, node: str, why: str, *, obeyed: bool = False) -> None:
+        """Remove the guest's process from the node. ``obeyed``: it powered itself off because it was asked to."""
         process = guest.processes.pop(node, None)
         if process is None:
             return
@@ -296,6 +310,10 @@ class GuestActs:
         if why == "killed" and guest.kind == "ct":  # its lxc-start is the main process of pve-container@.service
             text = f"pve-container@{guest.vmid}.service: Main process exited, code=killed, status=9/KILL"
             self._world.log(self._world.nodes[node], "systemd", text, 1)
+        if guest.kind == "vm" and why in _CLEANUP:
+            command = f"/usr/bin/perl /usr/sbin/qm cleanup {guest.vmid} {_CLEANUP['shutdown' if obeyed else why]}"
+            text = f"Starting cleanup for {guest.vmid}"
+            self._world.log(self._world.nodes[node], "qmeventd", text, process.pid + 1, command=command)
         self._world.truth("guest_process_stop", {"vmid": guest.vmid, "node": node, "pid": process.pid, "why": why})
         if process.answering:
             self._world.truth("guest_silent", {"vmid": guest.vmid, "node": node})

@@ -44,6 +44,8 @@ class JournalLine:
     boot_id: str
     priority: int = 6
     """Of syslog's; 3 is an error."""
+    command: str = ""
+    """The writer's command line, where it matters."""
 
 
 @dataclass(slots=True)

@@ -124,6 +124,7 @@ def _journal_text(form: str, host: str, line: JournalLine, epoch: float) -> str:
                 "SYSLOG_IDENTIFIER": line.ident,
                 "_PID": str(line.pid),
                 "MESSAGE": line.text,
+                **({"_CMDLINE": line.command} if line.command else {}),
             }
         )
     who = f"{line.ident}[{line.pid}]" if line.pid else line.ident
