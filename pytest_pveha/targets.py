@@ -22,6 +22,8 @@ PARAMETRISED = ("victim", "minority", "room", "node", "guest", "link", "feed", "
 
 def targets(inventory: Inventory, scope: str, roles: Sequence[str]) -> dict[str, list[str]]:
     """Return the ids that each parametrised fixture gets in this scope. A site without HA has no CRM master."""
+    if "each" in roles:
+        roles = ROLES if scope == "all" else ("other",)
     if not inventory.model.cluster.proxmox:
         roles = tuple(role for role in roles if role != "crm-master")
     nodes = list(inventory.model.nodes)

@@ -19,6 +19,8 @@ class Counts:
     """Since the VM's own boot; None without a balloon driver."""
     failed: int | None
     """Failed requests to its disks since its QEMU started; None if QEMU didn't answer."""
+    state: str = ""
+    """What QEMU does, such as ``running`` or ``paused``."""
 
 
 def counts(status: JsonObject) -> Counts:
@@ -27,6 +29,7 @@ def counts(status: JsonObject) -> Counts:
         status.count("uptime"),
         balloon.count("minor_page_faults") if "minor_page_faults" in balloon.values else None,
         failed_requests(status) if "blockstat" in status.values else None,
+        status.word("qmpstatus", ""),
     )
 
 

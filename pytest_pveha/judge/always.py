@@ -8,7 +8,7 @@ Method: docs/explanation/method.md, "Rules for every test".
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import combinations, pairwise
 from typing import Final
@@ -37,6 +37,9 @@ TIMES_AWAY: Final = ("downtime", "recovery_time", "recovery_in_turn", "time_afte
 
 NOISE: Final = 2
 """A bystander's writes are too slow at this multiple of the objective. The margin allows for varying load."""
+
+REBOOTS: Final = 2
+"""How often a VM may reboot from inside during one test: some updates take two reboots."""
 
 UNREAD: Final = 120 * SECOND
 """Where a living node's guests ran was not seen if its processes were unread for a longer time (ns)."""
@@ -118,7 +121,7 @@ def runs_on_two_nodes(test: TestFacts) -> Iterator[Breach]:
     for sid in sorted({text(line.get("guest")) for line in test.ledger}):
         if lives := _lives_at_once(test, sid):
             yield Breach(sid, lives, "it lived twice at the same time, and both wrote")
-    begin = begin_of_faults(test) or 0
+    begin = min((fault.before for fault in test.faults if fault.before is not None), default=0)  # a trial, too
     seen_until = {node: _read_until(test, node, begin) for node in _nodes(test)}
     for sid, guest in sorted(mapping(test.scene.get("guests")).items()):
         stays = {
@@ -126,6 +129,8 @@ def runs_on_two_nodes(test: TestFacts) -> Iterator[Breach]:
         }
         managed = mapping(guest).get("ha") is True
         moves = history.moves(test, sid) + ([] if managed else history.tasks(test, sid, MIGRATING))
+        if test.tasks is not None:
+            yield from _unseen_twins(test, sid, stays, moves)
         for (here, spans), (there, others) in combinations(sorted(stays.items()), 2):
             both = [(max(one[0], other[0]), min(one[1], other[1])) for one in spans for other in others]
             total = sum(end - start for span in both for start, end in _without(span, moves))
@@ -153,6 +158,9 @@ def relapses(test: TestFacts) -> Iterator[Breach]:
         starts = [start for start in history.starts(test, sid) if not touches(start, wanted)]
         if again := _beyond(starts, costly, min(faults)):
             yield Breach(sid, again, "after its recovery it was started again")
+            continue
+        if trouble := _unsteady(test, sid):
+            yield Breach(sid, 1, trouble)
             continue
         for away in history.interruptions(test, sid):
             if again := _beyond([one.span for one in away], costly, min(faults)):
@@ -245,7 +253,8 @@ def harm_to_bystanders(test: TestFacts) -> Iterator[Breach]:
     for sid, home in _bystanders(test).items():
         why = _restarted(test, sid)
         if hung.isdisjoint({sid, home}):
-            why = why or _silent(test, sid) or _slower(test, sid) or _stalled(test, sid) or _crawls(test, sid)
+            why = why or _unsteady(test, sid) or _silent(test, sid) or _slower(test, sid)
+            why = why or _stalled(test, sid) or _crawls(test, sid)
         if why and test.tasks is None:
             raise Inconclusive(f"{sid}: {why}, and whether a task did that was not asked")
         if why:
@@ -284,6 +293,15 @@ def _lives_at_once(test: TestFacts, sid: str) -> int:
     if not twice.low and twice.high and not moved:
         raise Inconclusive(f"two lives of {sid} may have written at the same time")
     return int(twice.low)
+
+
+def _unseen_twins(test: TestFacts, sid: str, stays: Mapping[str, list[Span]], moves: list[Span]) -> Iterator[Breach]:
+    """Yield a breach for each QEMU that ended unseen while the VM surely ran on another node, and was not moved."""
+    for end in history.unseen_ends(test, sid):
+        here = history.node_of(end)
+        others = [node for node, spans in stays.items() if any(a <= end.low and end.high <= b for a, b in spans)]
+        if others and not touches((end.low - SOON, end.high), moves):
+            yield Breach(sid, 1, f"{here} and {others[0]} both ran it: by its journal, a QEMU of it ended on {here}")
 
 
 def _nodes(test: TestFacts) -> list[str]:
@@ -354,6 +372,16 @@ def _powered_off(test: TestFacts, sid: str, end: Seen) -> bool:
     return not again and not touches((end.low, end.high), soon)
 
 
+def _unsteady(test: TestFacts, sid: str) -> str:
+    """Return how a VM failed inside a QEMU that ran on: it was halted, or rebooted more often than people would."""
+    wanted = history.asked_for(test, sid)
+    halts = [seen for seen in test.told(f"halts/{sid}") if not touches((seen.low, seen.high), wanted)]
+    if halts and not any(fault.hung for fault in test.faults):
+        return f"its QEMU stood still, in state {halts[0].new}"
+    reboots = [seen for seen in test.told(f"reboots/{sid}") if not touches((seen.low, seen.high), wanted)]
+    return f"it rebooted {len(reboots)} times inside its QEMU" if len(reboots) > REBOOTS else ""
+
+
 def _silent(test: TestFacts, sid: str) -> str:
     for away in history.interruptions(test, sid):
         if len(away) > history.reboots(test, sid):
@@ -393,16 +421,19 @@ def _stalled(test: TestFacts, sid: str) -> str:
 
 
 def _crawls(test: TestFacts, sid: str) -> str:
-    """Return how much slower a canary writes after the heal. Ceph's recovery and people's tasks explain that."""
+    """Return how much slower a canary writes since the fault. Ceph's recovery and people's tasks explain that."""
     objective = real(test.scene.get("slowdown"))
     on_ceph = mapping(mapping(test.scene.get("guests")).get(sid)).get("stall") is not None
     if objective is None or on_ceph or any(re.fullmatch(BY_PEOPLE, task.type) for task in test.tasks or ()):
         return ""
-    try:
-        times = judge_write_slowdown(test, sid, {})
-    except Inconclusive:
-        return ""  # it is no canary, or wrote too seldom
-    return f"its writes take {times} as long ({times.about})" if times.low > NOISE * objective else ""
+    for during, take in ((False, "its writes take"), (True, "during the fault its writes took")):
+        try:
+            times = judge_write_slowdown(test, sid, {"during": during, "enough": FEW})
+        except Inconclusive:
+            continue  # it is no canary, or wrote too seldom
+        if times.low > NOISE * objective:
+            return f"{take} {times} as long ({times.about})"
+    return ""
 
 
 def _beyond(events: Sequence[Span], faults: Sequence[int], first: int) -> int:

@@ -65,6 +65,16 @@ def ends(test: TestFacts, sid: str) -> list[Seen]:
     return [seen for seen in test.told(f"runs/{sid}@") if seen.new == "gone"]
 
 
+def unseen_ends(test: TestFacts, sid: str) -> list[Seen]:
+    """Return the ends that a node's journal tells of, though no process of the guest was seen there at that time."""
+    return [
+        end
+        for end in test.told(f"ended/{sid}@")
+        for stays in [spells_of(test, f"runs/{sid}@{node_of(end)}", "running", NEVER)]
+        if not touches((end.low - SOON, end.high), [stay.possibly for stay in stays])
+    ]
+
+
 def node_of(seen: Seen) -> str:
     """Return the node on which a guest's process began or ended."""
     return seen.what.rpartition("@")[2]

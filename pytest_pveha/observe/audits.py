@@ -8,8 +8,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import CantTell, NotMet
-from pytest_pveha.handles.node import Node, Processes
+from pytest_pveha.errors import CantTell, NotMet, SiteError
+from pytest_pveha.handles.node import JournalLine, Node, Processes
 from pytest_pveha.observe import configuration, settings
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, ask, wait_until
@@ -39,6 +39,22 @@ class Scene:
     news: tuple[Expected, ...] = ()
     """Lines that the journals may have."""
     _processes: dict[str, Processes] = field(default_factory=dict)
+    _lines: dict[str, list[JournalLine] | SiteError] = field(default_factory=dict)
+
+    def journal(self, node: Node) -> list[JournalLine]:
+        """Return what the node logged during the test. It is read once for all audits.
+
+        Raises:
+            SiteError: the journal can't be read, or it isn't whole.
+        """
+        if node.name not in self._lines:
+            try:
+                self._lines[node.name] = self.journals.lines(node)
+            except SiteError as error:
+                self._lines[node.name] = error
+        if isinstance(lines := self._lines[node.name], SiteError):
+            raise lines
+        return lines
 
     def processes(self, node: Node) -> Processes:
         """Return the node's boot id and guests' processes. They are read once for all audits."""
@@ -204,13 +220,31 @@ def _compared(scene: Scene, before: dict[str, str], now: dict[str, str], good: s
 
 
 def _news(scene: Scene) -> Answer:
-    return scan(scene.observer.site.nodes, scene.journals.lines, scene.news)
+    answer = scan(scene.observer.site.nodes, scene.journal, scene.news)
+    if answer.verdict == "yes" and (gaps := _gaps(scene)):
+        return cant_tell(
+            f"the journal of {', '.join(gaps)} has a gap: it lacks corosync's line about the node that was lost. "
+            f"`systemctl status systemd-journald` there, and `to_syslog` in corosync.conf, may say why"
+        )
+    return answer
+
+
+def _gaps(scene: Scene) -> list[str]:
+    """Return the nodes that ran on while another one was reset, and whose journal doesn't say that a member left."""
+    site, before = scene.observer.site, scene.before.boot_ids
+    booted = {node.name for node in site.nodes if before.get(node.name) not in (None, scene.processes(node).boot_id)}
+    return [
+        node.name
+        for node in (site.nodes if booted and site.cluster.proxmox else ())
+        if node.name not in booted
+        and not any(line.unit == "corosync" and " left: " in line.text for line in scene.journal(node))
+    ]
 
 
 def _ring(scene: Scene) -> Answer:
     """No journal has lines that corosync writes when its network is not good enough."""
     others = [Expected(name) for name in HEADLINES if name not in RING_NEWS]
-    return scan(scene.observer.site.nodes, scene.journals.lines, others)
+    return scan(scene.observer.site.nodes, scene.journal, others)
 
 
 RING_NEWS = ("token-late", "retransmits", "link-down", "member-lost", "held-up")

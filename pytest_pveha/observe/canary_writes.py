@@ -20,6 +20,8 @@ from pytest_pveha.observe.observer import READ, Observer
 
 CALM: Final = 60
 """Seconds between two readings of a canary while nothing is broken."""
+FIRST: Final = 3
+"""Seconds until a canary's writes are first read. That is before the fault, so that later ones can be compared."""
 CLOSE: Final = 1
 """Seconds between two readings around a fault, so that the writes of the last second before it are known."""
 BUSY: Final = 5
@@ -164,7 +166,8 @@ class Reader:
 
     def loop(self) -> None:
         """Read the canary at the given pace until the test is over."""
-        looked = self._clock.now().mono
+        self._clock.sleep(FIRST)
+        looked = self._clock.now().mono - CALM * SECOND
         while not self._pace.over:
             now = self._clock.now().mono
             every = AGAIN if self._silent else self._every(now)

@@ -69,6 +69,8 @@ def fenced(victim: Node) -> Condition:
             return no(f"node {victim.name} is {view.manager.nodes.get(victim.name)}; still there: {states}")
         others = observer.site.nodes - {victim}
         answer = find_in_journals(observer, others, line)
+        if answer.verdict == "no" and find_in_journals(observer, others, "service '").verdict == "no":
+            return cant_tell("its services were moved, but no CRM journal says so: the master's journal has a gap")
         if answer.verdict == "no":
             return no(f"its services were moved, but no CRM journal says {line!r}: recovered without a fence")
         return answer

@@ -1,9 +1,14 @@
-"""Find reboots from inside and failed disk requests of all VMs during a test, by QEMU's counters."""
+"""Ask the QEMU of every VM during a test: whether it is paused, rebooted from inside, or has failed disk requests.
+
+A task of its own asks the nodes, so that no wait of the test takes longer.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+import threading
+from collections.abc import Iterable
 from contextlib import suppress
+from dataclasses import dataclass
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
@@ -11,65 +16,106 @@ from pytest_pveha.handles.vm_counts import Counts
 from pytest_pveha.observe.answer import Answer, no
 from pytest_pveha.observe.observer import READ, Observer
 
+EVERY = 30
+"""Seconds between two readings. Each makes a node ask all its QEMUs, as pvestatd does every ten seconds."""
+
 SLACK = 2
 """Seconds by which the age of a QEMU may be too low: it is counted in whole seconds, by its node's clock."""
 
+HALTED = ("paused", "io-error", "internal-error", "guest-panicked")
+"""States in which a QEMU runs no processor, and that no guest chooses (QEMU, qapi/run-state.json)."""
+
+
+@dataclass(slots=True)
+class _Qemu:
+    """What is known of one QEMU process."""
+
+    failed_before: int | None
+    """Failed disk requests before the test; None if that is unknown."""
+    read_at: int
+    """When it was last read (mono ns)."""
+    age: int = 0
+    page_faults: int = 0
+    halted: str = ""
+
 
 class VmCounters:
-    """Compares the counters with those at its creation."""
+    """Asks from its creation to ``stop``."""
 
     def __init__(self, observer: Observer, watched: Iterable[str] = ()) -> None:
         """Read the counters. Guests in ``watched`` are listed as not proven if theirs can't be compared."""
         self._observer = observer
+        self._clock = observer.site.clock
         self._watched = tuple(watched) if observer.site.cluster.proxmox else ()
-        self._before = {sid: (node, counts) for sid, node, counts in self._read()}
-        self._since = observer.site.clock.now().mono
+        self._since = self._clock.now().mono
+        self._qemus: dict[tuple[str, str], _Qemu] = {}
         self._failed: dict[str, Answer] = {}
+        self._counted: set[str] = set()
+        """VMs whose failed requests could be compared at the last reading."""
+        self._lock = threading.Lock()
+        self._over = False
+        self._read()
+        self._task = self._clock.spawn("vm-counters", self._loop)
 
     def failed(self) -> dict[str, Answer]:
-        """Return the VMs whose disk requests have failed during the test, as far as this and earlier calls saw.
+        """Return the VMs whose disk requests have failed during the test.
 
         The counts are lost when a QEMU process ends, so call this before guests move.
         """
-        for sid, node, counts, before in self._compared():
-            if before is not None and before.failed is None:
-                continue
-            if (failed := (counts.failed or 0) - ((before and before.failed) or 0)) > 0:
-                self._failed[sid] = no(f"{failed} requests to its disks have failed on {node}")
-        return dict(self._failed)
+        self._read()
+        with self._lock:
+            return dict(self._failed)
 
     def stop(self) -> None:
-        """Write which VMs have rebooted from inside, and whose failed disk requests are unknown."""
-        now = self._observer.site.clock.now().mono
-        compared = list(self._compared())
-        known = {
-            sid
-            for sid, _, counts, before in compared
-            if counts.failed is not None and (before is None or before.failed is not None)
-        }
-        if unknown := sorted({sid for sid in self._watched if sid.startswith("vm:")} - known):
+        """Ask a last time, and write whose failed disk requests are unknown."""
+        self._over = True
+        self._task.wake()
+        self._task.join()
+        self._counted.clear()
+        self._read()
+        if unknown := sorted({sid for sid in self._watched if sid.startswith("vm:")} - self._counted):
             saw = f"not observed: QEMU didn't report them for {', '.join(unknown)}"
             line = {"condition": "no disk request of a VM fails", "within": 0.0, "low": None, "high": None}
             self._observer.write("expect", {**line, "outcome": "not_there", "saw": saw})
-        for sid, _, counts, before in compared:
-            if before is not None and counts.page_faults is not None and counts.page_faults < (before.page_faults or 0):
-                what = {"what": f"reboots/{sid}", "old": None, "new": "rebooted", "low": self._since, "high": now}
-                self._observer.write("seen", {**what, "source": "balloon driver"})
 
-    def _compared(self) -> Iterator[tuple[str, str, Counts, Counts | None]]:
-        """Yield each VM, its node, its counts, and the earlier counts of the same QEMU; None if the QEMU is new."""
-        passed = (self._observer.site.clock.now().mono - self._since) / SECOND
-        for sid, node, counts in self._read():
-            if counts.age < passed - SLACK:
-                yield sid, node, counts, None
-            elif sid in self._before and self._before[sid][0] == node:
-                yield sid, node, counts, self._before[sid][1]
+    def _loop(self) -> None:
+        while not self._over:
+            self._clock.sleep(EVERY)
+            if not self._over:
+                self._read()
 
-    def _read(self) -> Iterator[tuple[str, str, Counts]]:
-        """Yield the VMs of all nodes that answer. Nodes that were last seen offline aren't asked."""
+    def _read(self) -> None:
+        """Read the VMs of all nodes that answer. Nodes that were last seen offline aren't asked."""
         site = self._observer.site
         for name in site.nodes.names if site.cluster.proxmox else ():
             if self._observer.last(f"membership/{name}") != "offline":
                 with suppress(SiteError):
-                    for sid, counts in site.cluster.vm_counts(name, site.clock.deadline(READ)).items():
-                        yield sid, name, counts
+                    asked = self._clock.now().mono
+                    vms = site.cluster.vm_counts(name, self._clock.deadline(READ))
+                    with self._lock:
+                        for sid, counts in vms.items():
+                            self._note(sid, name, counts, asked)
+
+    def _note(self, sid: str, node: str, counts: Counts, asked: int) -> None:
+        now, qemu = self._clock.now().mono, self._qemus.get((sid, node))
+        if qemu is not None and qemu.read_at > asked:  # the other thread has a newer answer
+            return
+        if qemu is None or counts.age < qemu.age + (asked - qemu.read_at) / SECOND - SLACK:
+            older = counts.age >= (asked - self._since) / SECOND - SLACK and qemu is None
+            qemu = self._qemus[sid, node] = _Qemu(counts.failed if older else 0, asked)
+            qemu.halted = counts.state if older and counts.state in HALTED else ""
+        if counts.failed is not None and qemu.failed_before is not None:
+            self._counted.add(sid)
+            if (failed := counts.failed - qemu.failed_before) > 0:
+                self._failed[sid] = no(f"{failed} requests to its disks have failed on {node}")
+        if counts.page_faults is not None:
+            if counts.page_faults < qemu.page_faults:
+                self._write(f"reboots/{sid}", "rebooted", qemu.read_at, now, "balloon driver")
+            qemu.page_faults = counts.page_faults
+        if counts.state in HALTED and counts.state != qemu.halted:
+            self._write(f"halts/{sid}", counts.state, qemu.read_at, now, "QEMU")
+        qemu.read_at, qemu.age, qemu.halted = now, counts.age, counts.state
+
+    def _write(self, what: str, new: str, low: int, high: int, source: str) -> None:
+        line = {"what": what, "old": None, "new": new, "low": low, "high": high, "source": source}
+        self._observer.write("seen", line)

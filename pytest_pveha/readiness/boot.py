@@ -109,7 +109,8 @@ def imports_pools(observer: Observer, nodes: Nodes) -> Answer:
 
     def lost(node: Node, deadline: Deadline) -> Iterable[str]:
         own = {one.pool.partition("/")[0] for one in defined if one.type == "zfspool" and one.on(node.name)}
-        return (f"nothing imports the pool {pool} at a boot" for pool in boot.lost_pools(node, own, deadline))
+        pools = boot.lost_pools(node, own, deadline)
+        return (f"nothing imports the pool {pool} at a boot, since zpool.cache lacks it" for pool in pools)
 
     return _of_each_node(observer, nodes, lost, "no ZFS pool is missing after a boot")
 

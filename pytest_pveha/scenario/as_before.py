@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 
 from pytest_pveha.errors import CantTell, NotMet, SiteError
+from pytest_pveha.handles.guest import Guest, Guests
 from pytest_pveha.observe import same_guest
 from pytest_pveha.observe.answer import Answer, cant_tell, no, together
 from pytest_pveha.observe.audits import Scene
@@ -17,20 +18,26 @@ from pytest_pveha.readiness.again import EVERY, Again
 STARTS = 120.0
 """Seconds that guests get together until their applications and clocks are right."""
 
+BOOTS = 600.0
+"""The same if one of them has no probe, so that nobody has waited for its boot yet."""
+
 
 class AsBefore:
-    """The readiness checks that passed, and the marks of the inventory's guests."""
+    """The readiness checks that passed, and the marks of the guests."""
 
-    def __init__(self, observer: Observer) -> None:
-        """Ask the site."""
+    def __init__(self, observer: Observer, running: Iterable[str] = ()) -> None:
+        """Ask the site. ``running`` are all guests that run; of VMs outside the inventory only the agent is asked."""
         self._observer = observer
         self.checks = Again(observer)
-        self._marks = same_guest.read_marks(observer, observer.site.guests)
+        named = observer.site.guests
+        others = [sid for sid in running if sid.startswith("vm:") and sid not in named.sids]
+        self._guests = Guests([*named, *(Guest(sid, "", None, ()) for sid in others)])
+        self._marks = same_guest.read_marks(observer, self._guests)
 
     def moved(self, before: Snapshot) -> dict[str, str]:
         """Return the guests that HA was last seen to run on another node than ``before``, with that node."""
         places = {}
-        for sid in self._observer.site.guests.sids:
+        for sid in self._guests.sids:
             state, _, node = (self._observer.last(f"service/{sid}") or "").partition("@")
             if state == "started" and before.services.get(sid) != f"started@{node}":
                 places[sid] = node
@@ -56,16 +63,16 @@ class AsBefore:
             running, restarted = scene.running(), scene.restarted()
         except SiteError as error:
             return cant_tell(str(error))
-        for guest in self._observer.site.guests:
+        for guest in self._guests:
             if guest.sid in restarted and (missing := same_guest.unobserved(guest, self._marks[guest.sid])):
                 line = {"condition": f"identity of {guest.sid} after its restart", "within": 0.0}
                 saw = f"not observed: {missing}"
                 self._observer.write("expect", {**line, "low": None, "high": None, "outcome": "not_there", "saw": saw})
         # agents that the inventory doesn't name are only asked after a restart: there may be a thousand
-        watched = {guest.sid for guest in self._observer.site.guests if guest.pages or guest.agent or guest.canary}
+        watched = {guest.sid for guest in self._guests if guest.pages or guest.agent or guest.canary}
         running = {sid: node for sid, node in running.items() if sid in watched or sid in restarted}
         answers = self._compare(running, good=("yes",))
-        changed = [guest for guest in self._observer.site.guests if guest.sid in answers.keys() - restarted.keys()]
+        changed = [guest for guest in self._guests if guest.sid in answers.keys() - restarted.keys()]
         changed = [guest for guest in changed if answers[guest.sid].verdict == "no"]
         for guest in changed:
             answers[guest.sid] = cant_tell(
@@ -83,7 +90,7 @@ class AsBefore:
 
     def _compare(self, places: Mapping[str, str], good: tuple[str, ...]) -> dict[str, Answer]:
         """Compare these guests, each on its node, with their marks. Wait a while for those without a good answer."""
-        guests = [guest for guest in self._observer.site.guests if guest.sid in places]
+        guests = [guest for guest in self._guests if guest.sid in places]
         answers: dict[str, Answer] = {}
 
         def compare(observer: Observer) -> Answer:
@@ -93,6 +100,8 @@ class AsBefore:
             return together({sid: answer for sid, answer in answers.items() if answer.verdict not in good}, "they are")
 
         if compare(self._observer).verdict != "yes":
+            silent = [guest for guest in guests if answers[guest.sid].verdict not in ("no", *good)]
+            within = STARTS if all(guest.probes for guest in silent) else BOOTS
             with suppress(NotMet, CantTell):
-                wait_until(Condition("guests are the same as before", compare), STARTS, self._observer, every=EVERY)
+                wait_until(Condition("guests are the same as before", compare), within, self._observer, every=EVERY)
         return answers

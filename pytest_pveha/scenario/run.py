@@ -363,7 +363,8 @@ class Run:
             raise PreflightRefused(f"the site isn't ready for faults: {what}")
         if first:
             self._look_again()
-            self._as_before = AsBefore(self.observer)
+            running = [sid for sid, place in sorted(self.found.guests.items()) if place.startswith("running@")]
+            self._as_before = AsBefore(self.observer, running)
 
     def _look_again(self) -> None:
         """If others have moved anything since the run began, the site counts as found as it is now."""

@@ -12,7 +12,7 @@ STARVED = 60 + KILLED
 
 
 @pytest.mark.destructive(blast="one node and its guests", expected="6 min", breaks=("daemon-killed",))
-@pytest.mark.roles("other")
+@pytest.mark.roles("each")
 @pytest.mark.needs(losses=1)
 @pytest.mark.parametrize("daemon", ["watchdog-mux", "pve-ha-lrm"])
 def test_killed_daemon_resets_its_node(victim, daemon, residents, nodes, guests, faults, run):
@@ -32,7 +32,7 @@ def test_killed_daemon_resets_its_node(victim, daemon, residents, nodes, guests,
 
 
 @pytest.mark.destructive(blast="one node and its guests", expected="7 min", breaks=("daemons-frozen",))
-@pytest.mark.roles("other")
+@pytest.mark.roles("each")
 @pytest.mark.needs(losses=1)
 def test_starved_lrm_resets_its_node(victim, residents, nodes, guests, faults, run):
     """A node whose LRM hangs is reset by its watchdog within 72 seconds after the LRM last fed it."""

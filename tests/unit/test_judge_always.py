@@ -549,3 +549,20 @@ def test_a_vm_that_powered_itself_off_was_not_harmed() -> None:
     ended = runs("vm:103", "pve2", -20, 100, 110)
     assert beside(*ended, tasks=[task("poweroff", "103", 10, 105)])["verdict"] == "accepted"
     assert "its process ended on pve2" in beside(*ended, tasks=[task("poweroff", "107", 10, 105)])["reason"]
+
+
+def test_a_vm_that_fails_inside_its_qemu_is_harmed() -> None:
+    """A snapshot may pause it, and an update may take two reboots."""
+    there, paused = runs("vm:107", "pve2", -20), seen("halts/vm:107", None, "paused", 100, 130)
+    assert "its QEMU stood still, in state paused" in beside(*there, paused)["reason"]
+    assert beside(*there, paused, tasks=[task("qmsnapshot", "107", 125, 135)])["verdict"] == "accepted"
+    reboots = [seen("reboots/vm:107", None, "rebooted", at, at + 30) for at in (100, 200, 300)]
+    assert beside(*there, *reboots[:2])["verdict"] == "accepted"
+    assert "it rebooted 3 times inside its QEMU" in beside(*there, *reboots)["reason"]
+
+
+def test_a_qemu_that_only_the_journal_tells_of_is_a_second_process() -> None:
+    """Unless a migration to that node was given up."""
+    there, ended = runs("vm:107", "pve2", -20), seen("ended/vm:107@pve1", None, "ended", 300, 305)
+    assert "pve1 and pve2 both ran it" in beside(*there, ended)["reason"]
+    assert beside(*there, ended, tasks=[task("qmigrate", "107", 280, 299)])["verdict"] == "accepted"

@@ -1,4 +1,4 @@
-"""What QEMU's counters show: reboots from inside, and failed disk requests."""
+"""What QEMU's counters show: pauses, reboots from inside, and failed disk requests."""
 
 from types import SimpleNamespace
 
@@ -8,11 +8,13 @@ from pytest_pveha.clock import SECOND, Instant
 from pytest_pveha.handles.vm_counts import Counts
 from pytest_pveha.observe.vm_counters import VmCounters
 
+IDLE = SimpleNamespace(wake=lambda: None, join=lambda: None)
+
 
 def after_ten_minutes(before, now):
     """Return the counters of a VM with these counts, the journal's lines, and the node's VMs."""
     time, vms, lines = [0], {"vm:101": before}, []
-    clock = SimpleNamespace(now=lambda: Instant(time[0], time[0]), deadline=lambda seconds: None)
+    clock = SimpleNamespace(now=lambda: Instant(time[0], time[0]), deadline=lambda seconds: None, spawn=lambda *_: IDLE)
     cluster = SimpleNamespace(proxmox=True, vm_counts=lambda node, deadline: vms)
     observer = SimpleNamespace(
         site=SimpleNamespace(clock=clock, cluster=cluster, nodes=SimpleNamespace(names=("pve1",))),
@@ -61,3 +63,25 @@ def test_a_missing_count_is_listed_as_not_observed(before, now):
     counters, lines, _ = after_ten_minutes(Counts(100, 50, before), Counts(700, 60, now))
     counters.stop()
     assert lines == ["not observed: QEMU didn't report them for vm:101"]
+
+
+@pytest.mark.parametrize(
+    ("before", "now", "told"),
+    [("running", "io-error", ["halts/vm:101"]), ("paused", "paused", []), ("running", "suspended", [])],
+)
+def test_a_qemu_that_halts_during_the_test_is_written_once(before, now, told):
+    """A guest may go to sleep by itself."""
+    counters, lines, _ = after_ten_minutes(Counts(100, 50, 0, before), Counts(700, 60, 0, now))
+    counters.failed()
+    counters.stop()
+    assert lines == told
+
+
+def test_each_reboot_between_two_readings_is_written():
+    """The balloon driver is silent while the guest boots."""
+    counters, lines, vms = after_ten_minutes(Counts(100, 50, 0), Counts(700, 9, 0))
+    for faults in (40, None, 8):
+        counters.failed()
+        vms["vm:101"] = Counts(700, faults, 0)
+    counters.stop()
+    assert lines == ["reboots/vm:101"] * 2

@@ -389,17 +389,22 @@ def _span(life: Life) -> tuple[tuple[int, int], tuple[int, int]]:
 def judge_write_slowdown(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return how many times as long a write takes after the last heal as before the first fault.
 
-    If Ceph was watched, only writes after its rebuild count. ``rebuild_slowdown`` judges the earlier ones.
+    If Ceph was watched, only writes after its rebuild count. ``rebuild_slowdown`` judges the earlier ones. With the
+    parameter ``during``, the writes from the first fault to the last heal take the place of the later ones.
+    The parameter ``enough`` takes the place of ``ENOUGH``.
     """
-    del params
     begin = _begin(test)
     healed = max((fault.healed_at or begin for fault in test.faults), default=begin)
+    enough = params.get("enough", ENOUGH)
+    if params.get("during"):
+        during = [one for one, span in _readings_with_spans(test, subject) if begin < one.answered and span[0] < healed]
+        return _slower(test, subject, during, "during the fault", "during it", enough)
     after = [
         reading
         for reading, span in _readings_with_spans(test, subject)
         if reading.answered > healed and not _rebuilt(test, span)
     ]
-    return _slower(test, subject, after, "after the heal", "after")
+    return _slower(test, subject, after, "after the heal", "after", enough)
 
 
 @Definition(
@@ -448,11 +453,13 @@ def rebuild_slowdown(guests: Iterable[HasCanary], why_not: str = "") -> Measure:
     return _of_canaries(guests)
 
 
-def _slower(test: TestFacts, subject: str, readings: list[Reading], when: str, word: str) -> Measured:
+def _slower(
+    test: TestFacts, subject: str, readings: list[Reading], when: str, word: str, enough: int = ENOUGH
+) -> Measured:
     begin = _begin(test)
     first = [reading for life in _lives(test, subject) for reading in life.readings if reading.answered <= begin]
-    before = _mean(first, subject, "before the fault")
-    after = _mean(readings, subject, when)
+    before = _mean(first, subject, "before the fault", enough)
+    after = _mean(readings, subject, when, enough)
     low = max(0.0, after[0] - after[1]) / (before[0] + before[1])
     least = before[0] - before[1]
     high = None if least <= 0 else (after[0] + after[1]) / least
@@ -491,14 +498,14 @@ def _rebuilt(test: TestFacts, span: tuple[int, int], *, all_: bool = False) -> b
     return any(possibly[0] < span[1] and span[0] < possibly[1] for _, possibly in _rebuilds(test))
 
 
-def _mean(readings: list[Reading], subject: str, when: str) -> tuple[float, float]:
+def _mean(readings: list[Reading], subject: str, when: str, enough: int) -> tuple[float, float]:
     """Return how many seconds a write took on average, and three standard errors of that."""
     spread: Counter[int] = Counter()
     for reading in readings:  # a write that hung counts as a stall
         spread.update({size: times for size, times in reading.took.items() if size * STEP < SECOND})
     count = sum(spread.values())
-    if count < ENOUGH:
-        raise Inconclusive(f"{count} writes of {subject} were read back {when}, {ENOUGH} are needed")
+    if count < enough:
+        raise Inconclusive(f"{count} writes of {subject} were read back {when}, {enough} are needed")
     mean = sum(value * times for value, times in spread.items()) / count
     variance = sum((value - mean) ** 2 * times for value, times in spread.items()) / count
     # begin and end are both rounded down to a step, so the errors cancel out on average

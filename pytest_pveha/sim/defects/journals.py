@@ -133,3 +133,37 @@ def link_flaps_a_thousand_times(site: Site) -> None:
             site.after(number * 0.06, partial(site.log, nodes[0], "corosync", text), on=nodes[0])
 
     site.on("members_lost", lost)
+
+
+@defect(
+    "while a node has no power, the journals of the others store nothing",
+    "journald forwards to a log server on that node, and blocks",
+    caught_by=_POWER_LOSS,
+    verdict="inconclusive",
+    cause=r"the master's journal has a gap",
+    long=True,
+)
+def journals_have_a_gap(site: Site) -> None:
+    away: set[str] = set()
+    site.on("power_lost", lambda node: away.add(node.name))
+    site.on("power_on", lambda node: away.discard(node.name))
+    site.replace("journal_stores", lambda stores, node: stores and not away)
+
+
+@defect(
+    "while a node has no power, the journal of one that isn't CRM master stores nothing",
+    "journald forwards to a log server on the lost node, and blocks",
+    caught_by=_POWER_LOSS,
+    verdict="inconclusive",
+    cause=r"audit bad_news could not tell: the journal of pve\d has a gap",
+    long=True,
+)
+def one_journal_has_a_gap(site: Site) -> None:
+    deaf: set[str] = set()
+
+    def lost(victim: Node) -> None:
+        deaf.update(node.name for node in site.nodes if node.crm_state != "master")
+
+    site.on("power_lost", lost)
+    site.on("power_on", lambda node: deaf.clear())
+    site.replace("journal_stores", lambda stores, node: stores and node.name not in deaf)

@@ -61,3 +61,18 @@ def slow_start_of_a_whole_site(site: Site) -> None:
         return seconds + FIVE_MINUTES if all(node.life for node in site.nodes) else seconds
 
     site.replace("boot_seconds", slower)
+
+
+@defect(
+    "after the whole site was reset, one application answers ten minutes later than after a normal boot",
+    "it checks its database after a crash",
+    caught_by="suites/quorum/test_quorum_loss.py::test_long_loss_of_quorum_resets_the_site",
+    verdict="rejected",
+    cause=rf"downtime of vm:101 is {DURATION}, objective at most \d+ s",
+    long=True,
+)
+def one_guest_late_after_the_site_was_reset(site: Site) -> None:
+    def slower(seconds: float, guest: Guest, process: GuestProcess) -> float:
+        return seconds + 2 * FIVE_MINUTES if guest.vmid == 101 and site.last_node.life else seconds
+
+    site.replace("boot_seconds", slower)

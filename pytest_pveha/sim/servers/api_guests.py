@@ -25,7 +25,7 @@ def guests(call: Call, node: str, kind: str) -> list[dict[str, Any]]:
     here = (guest for guest in call.shown() if call.facts.view.config_nodes[guest.vmid] == call.node.name)
     full = call.params.get("full") == "1"
     return [
-        _guest_entry(call.facts, guest) | (_balloon(call, guest) | _blockstat(call, guest) if full else {})
+        _guest_entry(call.facts, guest) | (_balloon(call, guest) | _of_qemu(call, guest) if full else {})
         for guest in here
         if _folder(guest) == kind
     ]
@@ -41,14 +41,17 @@ def _balloon(call: Call, guest: Guest) -> dict[str, Any]:
     return {"ballooninfo": {**memory, "major_page_faults": 900, "minor_page_faults": 200_000 + 50 * seconds}}
 
 
-def _blockstat(call: Call, guest: Guest) -> dict[str, Any]:
-    """Return what the VM's QEMU counts of its disks. A node's full list has it, too (qemu-server, vmstatus)."""
+def _of_qemu(call: Call, guest: Guest) -> dict[str, Any]:
+    """Return the QEMU's state and what it counts of its disks. A node's full list has both (qemu-server, vmstatus)."""
     process = guest.processes.get(call.node.name)
     if process is None or guest.kind != "vm":
         return {}
     writes = call.world.points.ask("failed_requests", process.failed, guest, process)
     failed = {"failed_rd_operations": 0, "failed_wr_operations": writes, "failed_flush_operations": 0}
-    return {"blockstat": {"scsi0": {**failed, "account_failed": 1, "wr_operations": 157514}}}
+    return {
+        "qmpstatus": "paused" if guest.paused else "running",
+        "blockstat": {"scsi0": {**failed, "account_failed": 1, "wr_operations": 157514}},
+    }
 
 
 @route("GET", "/nodes/{node}/{kind:qemu|lxc}/{vmid}/status/current", ("VM.Audit",), "/vms/{vmid}")
@@ -60,10 +63,9 @@ def guest_status(call: Call, node: str, kind: str, vmid: str) -> dict[str, Any]:
     ha: dict[str, Any] = {"managed": 0} if shown is None else {"managed": 1, "state": shown}
     entry |= {"ha": ha}
     if kind == "qemu":
-        paused = entry["status"] == "running" and guest.paused
-        entry |= {"clipboard": None, "qmpstatus": "paused" if paused else entry["status"]}
+        entry |= {"clipboard": None, "qmpstatus": entry["status"]}
         entry |= {"agent": 1} if guest.spec.agent else {}
-        entry |= _blockstat(call, guest)
+        entry |= _of_qemu(call, guest)
     return entry
 
 
