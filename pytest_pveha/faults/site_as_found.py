@@ -11,6 +11,7 @@ from pytest_pveha.faults.ha_requests import request
 from pytest_pveha.faults.maintenance import LRM
 from pytest_pveha.faults.process import RESTART
 from pytest_pveha.handles import leftovers
+from pytest_pveha.observe import configuration
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, Met, wait_until
 from pytest_pveha.observe.ha import PASSING, all_online, nobody_moves
@@ -45,6 +46,9 @@ two searches of the nodes."""
 ALIVE = 2
 """Live migrations home that may fail before a guest is relocated, once: HA also recovers guests that can't move alive
 because of a device or the processor's type."""
+
+SHOWN = 3
+"""Changes of the configuration that a message names."""
 
 UNMANAGED = ("ignored", "disabled")
 """States in which HA does nothing with a service."""
@@ -111,9 +115,19 @@ def heal_site(observer: Observer, found: Snapshot, within: float) -> Met:
         except (NotMet, CantTell) as error:
             why = str(error).replace(f"{AS_FOUND}: not within", "it didn't return to its earlier state within")
             raise HealFailed(
-                f"the site is DIRTY: {why}. Repair it by hand, then type `pveha heal`. If it should stay as it is now, "
-                f"type `pveha heal --accept`."
+                f"the site is DIRTY: {why}{_reconfigured(observer, found)}. Repair it by hand, then type `pveha heal`. "
+                f"If it should stay as it is now, type `pveha heal --accept`."
             ) from error
+
+
+def _reconfigured(observer: Observer, found: Snapshot) -> str:
+    """Return what is configured differently now, to end a sentence with: it may be the cause."""
+    members = [name for name in observer.site.nodes.names if observer.last(f"membership/{name}") == "online"]
+    if not found.configuration or not members:
+        return ""
+    differing = configuration.changes(found.configuration, configuration.read(observer, members))
+    words = [change.in_words for change in differing if change.is_loss or change.is_of_file]
+    return f" (changed since the run began: {'; '.join(words[:SHOWN])})" if words else ""
 
 
 def accepted(observer: Observer, found: Snapshot, within: float) -> tuple[Snapshot, list[str]]:

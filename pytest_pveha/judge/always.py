@@ -107,6 +107,11 @@ def _judged_by(name: str, test: TestFacts) -> list[ClaimVerdict]:
     ]
 
 
+def is_cause(broken: ClaimVerdict) -> bool:
+    """Return whether a reason should name this breach first: a double run or a relapse causes other findings."""
+    return broken.verdict == "rejected" and broken.measure in (runs_on_two_nodes.__name__, relapses.__name__)
+
+
 def begin_of_faults(test: TestFacts) -> int | None:
     """Return when the first fault was injected (mono ns) that was no short trial; None if there was none."""
     return min((fault.before for fault in test.faults if fault.before is not None and not fault.trial), default=None)
@@ -148,6 +153,10 @@ def relapses(test: TestFacts) -> Iterator[Breach]:
     """
     nodes, faults = _nodes(test), [fault.before for fault in test.faults if fault.before is not None]
     bystanders, most = _bystanders(test), len(faults) + max(len(faults), len(_reset(test)))
+    for node in nodes:
+        aimed = [fault.before for fault in test.faults if fault.before is not None and node in fault.down] or faults
+        if again := _beyond([(seen.low, seen.high) for seen in test.told(f"boots/{node}")], aimed, min(faults)):
+            yield Breach(node, again, "it was reset again")
     for sid in _running(test):
         moved = history.departures(test, sid) - len(history.tasks(test, sid, "hamigrate"))
         if moved > most:
@@ -166,10 +175,6 @@ def relapses(test: TestFacts) -> Iterator[Breach]:
             if again := _beyond([one.span for one in away], costly, min(faults)):
                 yield Breach(sid, again, f"after its recovery it did not answer again, {away[-1].words}")
                 break
-    for node in nodes:
-        aimed = [fault.before for fault in test.faults if fault.before is not None and node in fault.down] or faults
-        if again := _beyond([(seen.low, seen.high) for seen in test.told(f"boots/{node}")], aimed, min(faults)):
-            yield Breach(node, again, "it was reset again")
 
 
 @rule

@@ -404,7 +404,11 @@ def _judged(test: TestFacts, *, rules: bool) -> TestVerdict:
         return TestVerdict(test.id, test.title, "not applicable", why)
     claims = tuple(evaluate(test, claim) for claim in test.claims)
     always_claimed = tuple(always.judged(test)) if rules else ()
+    broken = [claim for claim in always_claimed if claim.verdict != "accepted"]
+    if _audit_findings(test):  # these say the same, and more
+        broken = [claim for claim in broken if claim.measure != always.harm_found_by_audits.__name__]
     findings = [
+        *((claim.verdict, claim.reason) for claim in broken if always.is_cause(claim)),
         *_close_findings(test),
         *(finding for fault in test.faults for finding in _heal_findings(fault)),
         *(finding for fault in test.faults for finding in _effect_findings(test, fault)),
@@ -415,7 +419,7 @@ def _judged(test: TestFacts, *, rules: bool) -> TestVerdict:
             ("inconclusive", f"the journal's {line}, so something that the test observed is unknown")
             for line in test.spoilt
         ),
-        *((claim.verdict, claim.reason) for claim in always_claimed if claim.verdict != "accepted"),
+        *((claim.verdict, claim.reason) for claim in broken if not always.is_cause(claim)),
     ]
     if fired := _fired_findings(test):  # the fault ended too early, so missed expectations and claims prove nothing
         harm = [*_audit_findings(test), *fired]

@@ -82,3 +82,16 @@ def test_what_fails_later_is_told_and_the_site_goes_on(tmp_path: Path) -> None:
     world.power.mains("pve1", False)
     assert re.search(r"our-outage\.py:10: AttributeError: 'Node' object has no attribute 'nmae'", failures[0])
     assert not world.nodes["pve1"].running
+
+
+def test_a_repetition_may_begin_with_an_event(tmp_path: Path) -> None:
+    """``every`` also works once the site runs."""
+    text = EXAMPLE.replace(
+        "site.cut_network(neighbour, seconds=120)", 'site.every(10, lambda: site.tell_truth("tick"))'
+    )
+    truth: list[str] = []
+    world = planted(tmp_path, text)
+    world.truth = lambda kind, data: truth.append(kind)
+    world.power.mains("pve1", False)
+    world.timeline.run_until(world.timeline.now + 35 * 10**9)
+    assert truth.count("tick") == 3

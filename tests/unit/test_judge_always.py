@@ -566,3 +566,12 @@ def test_a_qemu_that_only_the_journal_tells_of_is_a_second_process() -> None:
     there, ended = runs("vm:107", "pve2", -20), seen("ended/vm:107@pve1", None, "ended", 300, 305)
     assert "pve1 and pve2 both ran it" in beside(*there, ended)["reason"]
     assert beside(*there, ended, tasks=[task("qmigrate", "107", 280, 299)])["verdict"] == "accepted"
+
+
+def test_a_double_run_is_named_before_what_follows_from_it() -> None:
+    """A reason shows three findings at most."""
+    harm = Entry("audit", {"audit": "bad_news", "answer": "no", "saw": "pve1: a disk failed"}, TEST)
+    reason = beside(harm, *runs("vm:103", "pve2", -20), *runs("vm:103", "pve1", 300, 400))["reason"]
+    assert reason.startswith("runs on two nodes of vm:103")
+    assert "pve1: a disk failed" in reason
+    assert "harm found by audits" not in reason

@@ -21,6 +21,8 @@ class Site:
 
     def __init__(self, world: World) -> None:
         self._world = world
+        self._started: list[bool] = []
+        self.on("started", lambda: self._started.append(True))
 
     # state
 
@@ -92,7 +94,10 @@ class Site:
             act()
             self.after(seconds, again)
 
-        self.on("started", lambda: self.after(seconds, again))
+        if self._started:
+            self.after(seconds, again)
+        else:
+            self.on("started", lambda: self.after(seconds, again))
 
     # acts
 
