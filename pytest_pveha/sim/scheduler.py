@@ -54,7 +54,7 @@ from pytest_pveha.sim.timeline import Timeline
 
 _log = logging.getLogger(__name__)
 
-LOST = 120.0
+LOST = 30.0
 """Real seconds after which an answer that no server holds back counts as lost; otherwise time would stand for ever."""
 
 RESETS = 0.5

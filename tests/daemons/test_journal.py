@@ -298,10 +298,10 @@ def test_a_journal_that_keeps_nothing(node: Node) -> None:
 @pytest.mark.daemons
 def test_a_power_off_is_told_by_the_command_line_of_its_cleanup(node: Node) -> None:
     """qmeventd's children write to its stream. journald stores the command line of each, and not the daemon's."""
-    qm = '#!/usr/bin/perl\nwarn "Starting cleanup for $ARGV[1]\\n"; sleep 1; warn "Finished cleanup for $ARGV[1]\\n";'
-    assert node.ssh.run("cat >/root/qm && chmod +x /root/qm", deadline=ample(), input=qm.encode()).exit_status == 0
+    qm = 'warn "Starting cleanup for $ARGV[1]\\n"; sleep 1; warn "Finished cleanup for $ARGV[1]\\n";'
+    assert node.ssh.run("cat >/run/qm", deadline=ample(), input=qm.encode()).exit_status == 0
     begun = float(node.command(ample(), "date", "+%s"))
-    ends = "/root/qm cleanup 101 0 0; /root/qm cleanup 102 1 1; /root/qm cleanup 103 1 0; true"
+    ends = "for end in '101 0 0' '102 1 1' '103 1 0'; do perl /run/qm cleanup $$end; done"
     node.act(ample(), "systemd-run", "--quiet", "--wait", "-p", "SyslogIdentifier=qmeventd", "sh", "-c", ends)
     ((vmid, at),) = power_offs(node, begun, ample())
     assert vmid == "102"
