@@ -12,12 +12,13 @@ LABS ?= 6
 HANGS := --timeout=600
 unexport PYTHONDONTWRITEBYTECODE  # hundreds of processes would each compile everything again
 
-.PHONY: help demo test test-daemons daemon-packages lint types unit coverage bench proof pages lock clean
+.PHONY: help demo test test-slow test-daemons daemon-packages lint types unit coverage bench proof pages lock clean
 
 help:
 	@echo "make demo      the main job on a simulated site with Ceph and backups (2 to 3 minutes);"
 	@echo "               the report lies in reports/latest"
-	@echo "make test      lint, types, and all tests (TESTERS=$(TESTERS) at the same time)"
+	@echo "make test      lint, types, and tests (TESTERS=$(TESTERS) at the same time)"
+	@echo "make test-slow  forty more whole runs on simulated sites (two minutes)"
 	@echo "make test-daemons  the tests against real daemons, as root (LABS=$(LABS) laboratories side by side; ten minutes);"
 	@echo "               installs Debian's packages for them (AGAIN=1: only what failed the last time, one by one)"
 	@echo "make coverage  the tests again, with what they reached"
@@ -54,7 +55,10 @@ types: $(VENV)/dev.stamp
 	$(BIN)/mypy
 
 unit: $(VENV)/dev.stamp
-	$(BIN)/pytest tests -q -W error $(HANGS) -n $(TESTERS) --dist worksteal -m "not proof and not daemons"
+	$(BIN)/pytest tests -q -W error $(HANGS) -n $(TESTERS) --dist worksteal -m "not proof and not slow and not daemons"
+
+test-slow: $(VENV)/dev.stamp
+	$(BIN)/pytest tests -q -W error $(HANGS) -n $(TESTERS) --dist loadfile -m "slow and not proof"
 
 # what the tests write on this host: gone at the end, and a killed run's when the next one begins
 LAB_FILES := /tmp/pveha-lab-$(shell printf %s "$(CURDIR)" | cksum | cut -d' ' -f1)

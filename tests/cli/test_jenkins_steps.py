@@ -60,6 +60,7 @@ def test_the_exit_code_of_pytest_is_that_of_the_step(workspace: Shell) -> None:
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
+@pytest.mark.slow
 def test_an_aborted_build_heals_the_site(workspace: Shell, number: signal.Signals) -> None:
     """Jenkins ends all processes of the step, mildly or not; the next step waits until all is healed."""
     run = step(workspace, "destructive", PVEHA_OPTIONS=f"{REPORTS} {POWER_LOSS}")

@@ -96,6 +96,7 @@ def test_without_weasyprint_it_says_how_to_get_it(shell: Shell, run_folder: Path
     assert [path.name for path in run_folder.iterdir()] == ["journal.jsonl"]
 
 
+@pytest.mark.slow
 def test_a_pdf_is_written(shell: Shell, run_folder: Path) -> None:
     """From the same page."""
     try:

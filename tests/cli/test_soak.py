@@ -20,6 +20,7 @@ def project(shell: Shell) -> Shell:
     return shell
 
 
+@pytest.mark.slow
 def test_it_runs_until_the_time_is_up(project: Shell) -> None:
     """Two short runs fit into three minutes of the site's time; each has its folder, and the sum says so."""
     words = ("soak", "3 min", SIMULATED, f"{KILLED}::test_killed[vm:101]", "--json", "sum.json")

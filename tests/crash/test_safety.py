@@ -279,6 +279,7 @@ def test_a_controller_whose_clock_is_wrong_has_the_same_lease(here: Place, holde
         assert 1790 <= seconds_left(there, site.nodes, site.clock) <= 1800
 
 
+@pytest.mark.slow
 def test_a_wish_left_on_a_node_ends_the_run(here: Place) -> None:
     """`pveha stop` on another machine: healed at once, and the rest is not proven."""
     inventory = here.inventory()

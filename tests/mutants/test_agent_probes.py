@@ -24,6 +24,7 @@ def lost(*defects: str) -> Outcome:
         return whole_run.run(inventory, here, "-k", "other-1", suites=suite)
 
 
+@pytest.mark.slow
 def test_an_agent_that_is_back_is_seen() -> None:
     """It answered before, not during, and again after: in the journal, and the guest's recovery is accepted."""
     outcome = lost()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 import whole_run
 
 from tests.mutants.sites import SITES
@@ -9,6 +10,7 @@ from tests.mutants.sites import SITES
 SUITE = whole_run.ROOT / "suites" / "nodes" / "test_power_loss.py"
 
 
+@pytest.mark.slow
 def test_what_only_looks_like_the_guest_is_named() -> None:
     """Another page, host name, clock and failed disk requests are all named; guests that answer aren't enough."""
     blocks, simulator = SITES["web pages"]

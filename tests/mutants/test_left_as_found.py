@@ -32,6 +32,7 @@ def played(
         pytest.param("redfish", "(Redfish Continuous, UEFI)", marks=pytest.mark.proof),
     ],
 )
+@pytest.mark.slow
 def test_a_boot_override_that_came_with_the_power_is_told(driver: str, words: str) -> None:
     """`power-cycle-sets-pxe`: what the BMC makes of the victim's next boot is told, by IPMI and by Redfish."""
     outcome, page = played(driver=driver, defects=["power-cycle-sets-pxe"])
@@ -42,6 +43,7 @@ def test_a_boot_override_that_came_with_the_power_is_told(driver: str, words: st
     assert told in page
 
 
+@pytest.mark.slow
 def test_what_does_not_come_back_with_its_node_is_missed() -> None:
     """`thin-pool-lost-at-boot`, `mon-stays-away`: the victim is online, its guests are home, and the site is dirty."""
     objectives = {"tiers": {"gold": {"rto": "5 min"}, "silver": {"rto": "8 min"}}, "settle": "5 min"}
@@ -55,6 +57,7 @@ def test_what_does_not_come_back_with_its_node_is_missed() -> None:
     assert outcome.verdict["left"]["differences"][:2] == [mon, pool]
 
 
+@pytest.mark.slow
 def test_a_bmc_that_cannot_say_refuses_nothing() -> None:
     """What could not be read was not compared: noted, and no reason not to run."""
     outcome, _ = played(bmcs=[{"boot_options": False}])
@@ -63,6 +66,7 @@ def test_a_bmc_that_cannot_say_refuses_nothing() -> None:
     assert outcome.verdict["left"]["surroundings"] == [f"not compared, since it could not be read at first: {unread}"]
 
 
+@pytest.mark.slow
 def test_a_guest_that_is_on_its_way_arrives_first() -> None:
     """`guest-on-its-way`: the gate waits for it, and the site is left as it was then."""
     outcome, _ = played(defects=["guest-on-its-way"])

@@ -33,6 +33,7 @@ def test_one_card_under_both_links_is_not_proven() -> None:
 @pytest.mark.parametrize(
     "waived", [pytest.param(False, id="counted", marks=pytest.mark.proof), pytest.param(True, id="waived")]
 )
+@pytest.mark.slow
 def test_one_link_is_not_proven_unless_waived(waived: bool) -> None:
     """The other tests run as ever; a waiver accepts the missing link, and the question stays open."""
     name = f"suites/quorum/test_link_loss.py::{LINK}"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 import whole_run
 from whole_run import ROOT, Outcome, Place
 
@@ -17,6 +18,7 @@ def play(here: Place, text: str) -> Outcome:
     return whole_run.run(inventory, here, "-k", "other-1", suites=SUITE)
 
 
+@pytest.mark.slow
 def test_an_outage_is_played_again() -> None:
     """The page's example costs the cluster its quorum, and the run says so."""
     with whole_run.place() as here:

@@ -84,6 +84,7 @@ def test_the_order_of_the_items_changes_no_draw() -> None:
     assert Draw(20, 3).of([]) == []
 
 
+@pytest.mark.slow
 def test_a_campaign_stops_at_the_first_dirty_site(new_bench: Callable[[], Bench]) -> None:
     """The steps after it are not played, and are listed as not proven."""
     bench = new_bench()

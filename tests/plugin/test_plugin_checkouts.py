@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+import pytest
 from plugin_kit import Bench
 
 OUTAGE = '''
@@ -23,6 +24,7 @@ def test_outage(victim, nodes, faults, run):
 '''
 
 
+@pytest.mark.slow
 def test_a_run_in_one_checkout_is_no_concern_of_the_other(new_bench: Callable[[], Bench]) -> None:
     """Neither its hold on its site nor what it has broken there keeps anybody in the other one from working."""
     here, other = new_bench(), new_bench()

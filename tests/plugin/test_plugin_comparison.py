@@ -56,6 +56,7 @@ def folders(bench: Bench) -> list[Path]:
     return sorted((bench.project / "reports" / "bench").glob("2*"))
 
 
+@pytest.mark.slow
 def test_the_regression_is_reported_everywhere(updated: tuple[Bench, list[Result]]) -> None:
     """The exit code, the terminal, the ticket's page, the report and the page of all sites name phase and update."""
     bench, results = updated
@@ -75,6 +76,7 @@ def test_the_regression_is_reported_everywhere(updated: tuple[Bench, list[Result
     assert 20 <= comparison["rows"][0]["percent"] <= 40
 
 
+@pytest.mark.slow
 def test_any_two_runs_can_be_compared(updated: tuple[Bench, list[Result]]) -> None:
     """With the same words, and exit code 1 for the worse one; a pinned run is compared with the next."""
     bench, _ = updated
@@ -98,6 +100,7 @@ def test_any_two_runs_can_be_compared(updated: tuple[Bench, list[Result]]) -> No
         (("--pveha-baseline", "none", *FAILS), "--pveha-fail-on regression needs an earlier run"),
     ],
 )
+@pytest.mark.slow
 def test_a_wrong_baseline_is_refused_first(
     updated: tuple[Bench, list[Result]], words: tuple[str, ...], said: str
 ) -> None:

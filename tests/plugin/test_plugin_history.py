@@ -75,6 +75,7 @@ def years(new_bench: Callable[[], Bench]) -> tuple[Bench, dict[str, Result]]:
     return bench, runs
 
 
+@pytest.mark.slow
 def test_it_is_known_whether_all_was_repeated(years: tuple[Bench, dict[str, Result]]) -> None:
     """Not at first; then until an update; again when the run is the repetition; and not when it is late."""
     _, runs = years
@@ -91,6 +92,7 @@ def test_it_is_known_whether_all_was_repeated(years: tuple[Bench, dict[str, Resu
     assert "9.1.9 → 9.1.10, and no run has proven it again" in runs["updated"].test("repeated")["reason"]
 
 
+@pytest.mark.slow
 def test_the_runbook_grows_old_and_the_switches_stay_apart(years: tuple[Bench, dict[str, Result]]) -> None:
     """Whoever acknowledged it does so again, or it is no longer known."""
     _, runs = years
@@ -103,6 +105,7 @@ def test_the_runbook_grows_old_and_the_switches_stay_apart(years: tuple[Bench, d
     assert (rows["repeated"], rows["runbook"], rows["fence-network"]) == ("accepted", "accepted", "accepted")
 
 
+@pytest.mark.slow
 def test_what_was_proven_is_remembered_with_its_age(years: tuple[Bench, dict[str, Result]]) -> None:
     """A run that breaks nothing shows the map of those before it."""
     _, runs = years
@@ -113,6 +116,7 @@ def test_what_was_proven_is_remembered_with_its_age(years: tuple[Bench, dict[str
     assert re.search(r"^  power-cut as other: pve\d 19 days ago$", runs["soon"].out, re.M), runs["soon"].out
 
 
+@pytest.mark.slow
 def test_the_next_run_knows_how_long_it_takes(years: tuple[Bench, dict[str, Result]]) -> None:
     """By what the test took before, and not by what it says of itself; within 15 percent of what follows."""
     _, runs = years
@@ -128,6 +132,7 @@ def _seconds(text: str) -> int:
     return sum(int(number) * units[unit] for number, unit in re.findall(r"(\d+) (h|min|s)\b", text))
 
 
+@pytest.mark.slow
 def test_a_run_that_was_changed_is_forgotten(years: tuple[Bench, dict[str, Result]]) -> None:
     """Whoever touches a run folder takes its proofs from it; it is named."""
     bench, _ = years

@@ -39,6 +39,7 @@ def extended(bench: Bench) -> Bench:
     return bench
 
 
+@pytest.mark.slow
 def test_a_check_in_a_file_of_its_own_is_asked_everywhere(extended: Bench) -> None:
     """The gate, `pveha check`, the plan and the readiness suite ask it; one that doesn't block only the suite asks."""
     done = subprocess.run(

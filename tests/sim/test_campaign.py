@@ -48,6 +48,7 @@ def test_the_same_seed_draws_and_plays_the_same() -> None:
     assert first.verdict["campaign"]["seed"] == 11
 
 
+@pytest.mark.slow
 def test_one_step_is_repeated_alone() -> None:
     """The third step of that campaign is the same test of the same target, by its number."""
     whole, alone = drawn(), campaign(3, 11, "--pveha-step", "3")

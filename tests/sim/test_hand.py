@@ -33,6 +33,7 @@ def here(monkeypatch: pytest.MonkeyPatch) -> Iterator[Place]:
         yield place
 
 
+@pytest.mark.slow
 def test_who_vanishes_leaves_a_dirty_site_until_somebody_answers(here: Place) -> None:
     """Nothing is without power, and no other fault is allowed: healing asks again, and ends with the answer."""
     inventory = asking(here, "1 min 30 s")
@@ -55,6 +56,7 @@ def test_who_vanishes_leaves_a_dirty_site_until_somebody_answers(here: Place) ->
     assert any('"answer":"done"' in line and PLUG in line for line in lines)
 
 
+@pytest.mark.slow
 def test_who_heals_elsewhere_knows_that_somebody_may_be_on_the_way(
     here: Place, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -55,6 +55,7 @@ def assert_same(one: Outcome, other: Outcome) -> None:
     assert left == right, "\n".join(list(unified_diff(left, right, lineterm="", n=0))[:12])
 
 
+@pytest.mark.slow
 def test_the_same_seed_gives_the_same_journal() -> None:
     """Two runs of one inventory, the second on a busy machine, differ in nothing that counts; another seed does."""
     first = first_run(1)

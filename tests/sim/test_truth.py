@@ -26,6 +26,7 @@ def test_the_truth_lies_within_the_stated_bounds(seed: int) -> None:
         assert low <= running(outcome, role) <= high
 
 
+@pytest.mark.slow
 def test_each_node_is_struck_once() -> None:
     """In scope all: the master falls last, for who fell as the master ranks among the others afterwards."""
     with whole_run.place() as here:

@@ -49,6 +49,7 @@ def test_a_healthy_site_is_accepted(chosen: str, simulator: dict[str, Any], here
     assert ("watchdog reset" in told) is ("bmcs" in simulator)
 
 
+@pytest.mark.slow
 def test_an_idle_lrm_proves_nothing(here: whole_run.Place) -> None:
     """A node without HA guests has no active LRM: not proven, and nothing was broken."""
     alone = [{"id": f"vm:{number}", "node": "pve1"} for number in range(101, 107)]

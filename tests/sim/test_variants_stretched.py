@@ -20,6 +20,7 @@ def here() -> Iterator[whole_run.Place]:
         yield place
 
 
+@pytest.mark.slow
 def test_people_follow_the_runbook(here: whole_run.Place) -> None:
     """Each step was asked for when the one before was done, answered and timed; the guests came and went."""
     inventory = here.inventory(BY_HAND, **{**PLAYED_BY_HAND, "boot_seconds": 40})
