@@ -18,7 +18,7 @@ help:
 	@echo "make demo      the main job on a simulated site with Ceph and backups (2 to 3 minutes);"
 	@echo "               the report lies in reports/latest"
 	@echo "make test      lint, types, and tests (TESTERS=$(TESTERS) at the same time)"
-	@echo "make test-slow  forty more whole runs on simulated sites (two minutes)"
+	@echo "make test-slow  thirty more whole runs on simulated sites (two minutes)"
 	@echo "make test-daemons  the tests against real daemons, as root (LABS=$(LABS) laboratories side by side; ten minutes);"
 	@echo "               installs Debian's packages for them (AGAIN=1: only what failed the last time, one by one)"
 	@echo "make coverage  the tests again, with what they reached"

@@ -410,7 +410,7 @@ def _slower(test: TestFacts, sid: str) -> str:
         except Inconclusive:
             continue  # it has no probe, or was asked too seldom
         if objective is not None and times.low > objective and not touches(span, wanted):
-            return f"{takes} {times} as long to answer ({times.about})"
+            return f"{takes} {times} as long to answer ({times.about}; allowed slowdown: {objective:g})"
     return ""
 
 
@@ -437,7 +437,7 @@ def _crawls(test: TestFacts, sid: str) -> str:
         except Inconclusive:
             continue  # it is no canary, or wrote too seldom
         if times.low > NOISE * objective:
-            return f"{take} {times} as long ({times.about})"
+            return f"{take} {times} as long ({times.about}; allowed slowdown: {NOISE * objective:g})"
     return ""
 
 

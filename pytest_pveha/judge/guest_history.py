@@ -186,6 +186,8 @@ def interruptions(test: TestFacts, sid: str) -> Iterator[list[Interruption]]:
         least = stall * SECOND if kind in NEED_DISKS else 0
         away = [spell for spell in silences(test, probe) if spell.begin[1] >= first]
         away = [spell for spell in away if not explained(spell) and _length(spell.surely) >= least]
+        if any(streak.saw == "no answer" for streak in test.sampled(probe)) and kind == "tcp":
+            kind = "tcp: silent, or too slow to count"
         long = [spell.surely for spell in away if _length(spell.surely) >= LASTING]
         found = [Interruption(span, f"for at least {seconds_down(_length(span)):.0f} s ({kind})") for span in long]
         brief = [spell.surely for spell in away if _length(spell.surely) < LASTING]

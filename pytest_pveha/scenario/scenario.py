@@ -289,17 +289,20 @@ class Scenario:
         answer = yes(f"it is {found!r}") if found == wanted else no(f"it is {found!r}, not {wanted!r}")
         self.check(Check(what, what, "", lambda observer: answer))
 
-    def outage_limit(self, rto: Objective) -> Objective:
+    def outage_limit(self, rto: Objective, *, without_quorum: bool = False) -> Objective:
         """Return how long guests may be away after a fault that reset some nodes, or all. Needs ``witness``.
 
         That is their RTO if the other nodes are a quorum, counting one vote for each node. Otherwise HA can't act until
         nodes have booted, so that time is added, up to ``WITHOUT_QUORUM`` in all.
+
+        Args:
+            without_quorum: the fault itself kept quorum away until the nodes had booted.
         """
         nodes, broken_at = self._site.nodes, self._observer.incident.broken_at
         changes = (self._observer.change(f"boot_id/{node.name}") for node in nodes)
         boots = [change for change in changes if change is not None and change[1] >= broken_at]
         votes = corosync.quorum(next(iter(nodes)), self._clock.deadline(READ))
-        if votes.expected - len(boots) >= votes.quorum:
+        if not boots or (votes.expected - len(boots) >= votes.quorum and not without_quorum):
             return rto
         booting = (max(back for _, back in boots) - max(broken_at, min(gone for gone, _ in boots))) // SECOND
         return Objective(rto.name, {tier: min(limit + booting, WITHOUT_QUORUM) for tier, limit in rto.by_tier.items()})

@@ -65,7 +65,7 @@ def test_long_loss_of_quorum_resets_the_site(nodes, guests, ring, faults, run, o
     run.claim(last_reset(guarding), at_most=ring.gives_up + GIVEN_UP)
     run.claim(time_to_quorum(nodes), at_most=900)
     run.claim(recovery_time(guests), at_most=WITHOUT_QUORUM)
-    run.claim(downtime(guests), at_most=run.outage_limit(objectives.rto))
+    run.claim(downtime(guests), at_most=run.outage_limit(objectives.rto, without_quorum=True))
     run.claim(overlaps(guests, nodes), none=True)
     run.claim(lost_writes(guests), none=True)
     run.claim(write_slowdown(guests), at_most=objectives.slowdown)

@@ -40,3 +40,10 @@ def after(boots: list[tuple[int, int]], *, expected: int = 5) -> Scenario:
 def test_the_boot_counts_only_without_quorum(run: Scenario, limit: float) -> None:
     """While HA can recover guests on other nodes, the RTO applies."""
     assert run.outage_limit(Objective("rto", {"gold": 300})).by_tier == {"gold": limit}
+
+
+def test_one_boot_counts_if_the_fault_kept_quorum_away() -> None:
+    """All HA guests were on one node, so only that one reset itself."""
+    assert after([(1060, 1270)]).outage_limit(Objective("rto", {"gold": 300}), without_quorum=True).by_tier == {
+        "gold": 510
+    }
