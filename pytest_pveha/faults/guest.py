@@ -10,6 +10,7 @@ from pytest_pveha.errors import PreflightRefused, SiteError
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, GuestLoss, Reach, Undo
 from pytest_pveha.faults.ha_requests import request
 from pytest_pveha.faults.news import News
+from pytest_pveha.faults.repairs import note_repair
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
 from pytest_pveha.handles import guest_process
 from pytest_pveha.handles.guest import Guest
@@ -320,6 +321,8 @@ def _ask_to_run(observer: Observer, sid: str) -> None:
         running = sid in observer.processes(_node(observer, row.node)).ages
         wanted = None if running else "stopped"  # HA believes that it runs: stop it first, then start it
     if wanted is not None:
+        was = {"disabled": "was in error", "started": "was stopped", "stopped": "had no process"}[wanted]
+        note_repair(observer, f"{sid} {was}, so HA was asked to have it {wanted}")
         request(observer, sid, wanted)
 
 

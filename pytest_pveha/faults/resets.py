@@ -11,6 +11,7 @@ from pytest_pveha.clock import SECOND, Instant
 from pytest_pveha.errors import PreflightRefused, SiteError, Unreachable
 from pytest_pveha.faults.dead_man import ACT, acted, kept_of
 from pytest_pveha.faults.fault import DeadMan, Undo
+from pytest_pveha.faults.repairs import note_repair
 from pytest_pveha.handles.node import UPTIME, Node
 from pytest_pveha.handles.shell import all_of, into, one_of, quote
 from pytest_pveha.observe.observer import Observer
@@ -81,6 +82,7 @@ def reset_lost_node(observer: Observer, name: str, tag: str, *, at_once: bool) -
     on = bmc.fresh_power_state(clock.deadline(BMC)).on
     bmc.set_power("reset" if on else "on", clock.deadline(BMC))
     mark(observer, f"reset_sent/{name}")
+    note_repair(observer, f"{name} didn't restart by itself, so it was {'reset' if on else 'switched on'} by its BMC")
     _mark_reset(observer, name, kept_of(tag))
 
 

@@ -11,7 +11,7 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import HarmSeen, SiteError, StopAsked
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.handles.cluster import GuestRow, Membership
-from pytest_pveha.handles.power_offs import power_offs
+from pytest_pveha.handles.power_offs import powered_off
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.observer import READ, View
 
@@ -310,13 +310,8 @@ class Sentinel:
 
     def _powered_off(self, sid: str, node: str) -> bool:
         """Whether it is a VM that powered itself off."""
-        if not sid.startswith("vm:") or node not in self.site.nodes.names:
-            return False
-        try:
-            offs = power_offs(self.site.nodes[node], self._since, self.site.clock.deadline(READ))
-        except SiteError:
-            return False
-        return any(sid == f"vm:{vmid}" for vmid, _ in offs)
+        nodes, deadline = self.site.nodes, self.site.clock.deadline(READ)
+        return node in nodes.names and powered_off(sid, nodes[node], self._since, deadline)
 
     def _data(self, now: int) -> None:
         try:

@@ -14,6 +14,7 @@ from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, Reach
 from pytest_pveha.faults.ha_requests import request
 from pytest_pveha.faults.news import BOOTS, POWER_LOST, News
 from pytest_pveha.faults.power import LINGERING, PowerCut
+from pytest_pveha.faults.repairs import note_repair
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
 from pytest_pveha.handles import system
 from pytest_pveha.handles.node import Node
@@ -184,7 +185,7 @@ def _let_go(observer: Observer, name: str) -> None:
     if not asked or now - asked[-1] < HELD_UP:
         return
     for sid in holding:
-        observer.write("note", {"text": f"{sid} keeps {name} from going down, so HA is asked to stop it"})
+        note_repair(observer, f"{sid} keeps {name} from going down, so HA is asked to stop it")
         request(observer, sid, "stopped")
 
 

@@ -10,6 +10,7 @@ from pytest_pveha.errors import CantTell, HealFailed, NotMet, NotThere, SiteErro
 from pytest_pveha.faults.ha_requests import request
 from pytest_pveha.faults.maintenance import LRM
 from pytest_pveha.faults.process import RESTART
+from pytest_pveha.faults.repairs import note_repair
 from pytest_pveha.handles import leftovers
 from pytest_pveha.observe import configuration
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
@@ -178,15 +179,15 @@ def _request(observer: Observer, found: Snapshot, now: Snapshot, asked: dict[str
         if managed and service in ("started", at_rest) and is_node != node:
             move = site.cluster.relocate if moves == ALIVE else site.cluster.migrate
             asked[sid] = present, moves + 1
-            _tell(observer, f"{sid} was on {is_node}, so it was moved to {node}")
+            note_repair(observer, f"{sid} was on {is_node}, so it was moved to {node}")
             move(sid, node, site.clock.deadline(READ))
         elif managed and service == "error" and found.services[sid].startswith("started@"):
             asked[sid] = present, moves  # disabled first, then started like any stopped service
-            _tell(observer, f"{sid} was in error, so it was disabled")
+            note_repair(observer, f"{sid} was in error, so it was disabled")
             request(observer, sid, "disabled")
         elif status == "running" and is_status == "stopped" and (service == "stopped" if managed else is_node == node):
             asked[sid] = present, moves
-            _tell(observer, f"{sid} was stopped on {is_node}, so it was started")
+            note_repair(observer, f"{sid} was stopped on {is_node}, so it was started")
             site.cluster.start(sid, is_node, site.clock.deadline(READ))
 
 
@@ -204,13 +205,8 @@ def _free_lrms(observer: Observer, found: Snapshot, now: Snapshot, asked: dict[s
         if last is not None and clock.now().mono - last <= AGAIN * SECOND:
             continue
         asked[f"LRM {node.name}"] = clock.now().mono, times + 1
-        _tell(observer, f"the LRM of {node.name} is stuck in maintenance, so it is restarted")
+        note_repair(observer, f"the LRM of {node.name} is stuck in maintenance, so it is restarted")
         node.units.restart(LRM, clock.deadline(RESTART))
-
-
-def _tell(observer: Observer, text: str) -> None:
-    """Write what is about to be put right. The verdict lists it: the cluster didn't do it by itself."""
-    observer.write("note", {"text": text, "repaired": True})
 
 
 class _Search:
@@ -237,7 +233,7 @@ class _Search:
             before = {item for setting in there for item in self._before.get(setting, "").split(BETWEEN)}
             here = {item for text in there.values() for item in text.split(BETWEEN)} - {NOTHING, UNKNOWN}
             for item in leftovers.in_order(frozenset(here - before)):
-                _tell(self._observer, f"removed from {node.name}: {item}")
+                note_repair(self._observer, f"removed from {node.name}: {item}")
                 with suppress(SiteError):
                     leftovers.remove(node, item, self._clock.deadline(READ))
         return ours

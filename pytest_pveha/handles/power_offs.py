@@ -12,6 +12,7 @@ import re
 from contextlib import suppress
 
 from pytest_pveha.clock import Deadline
+from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.node import Node
 
 _BY_THE_GUEST = re.compile(r".*/qm cleanup (\d+) 1 1")
@@ -31,3 +32,10 @@ def power_offs(node: Node, since: float, deadline: Deadline) -> list[tuple[str, 
             if match := _BY_THE_GUEST.fullmatch(entry["_CMDLINE"]):
                 found.setdefault((match[1], int(entry["_PID"])), int(entry["__REALTIME_TIMESTAMP"]) // 1_000_000)
     return [(vmid, at) for (vmid, _), at in found.items()]
+
+
+def powered_off(sid: str, node: Node, since: float, deadline: Deadline) -> bool:
+    """Return whether the guest is a VM that is known to have powered itself off on that node since then."""
+    with suppress(SiteError):
+        return sid.startswith("vm:") and any(sid == f"vm:{vmid}" for vmid, _ in power_offs(node, since, deadline))
+    return False

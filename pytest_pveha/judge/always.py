@@ -173,7 +173,8 @@ def relapses(test: TestFacts) -> Iterator[Breach]:
             continue
         for away in history.interruptions(test, sid):
             if again := _beyond([one.span for one in away], costly, min(faults)):
-                yield Breach(sid, again, f"after its recovery it did not answer again, {away[-1].words}")
+                why = "it rebooted inside its QEMU and" if test.told(f"reboots/{sid}") else "it"
+                yield Breach(sid, again, f"after its recovery {why} did not answer again, {away[-1].words}")
                 break
 
 

@@ -40,6 +40,9 @@ class Requirement:
     """A measure. If any accepted test of the run claims it of a node, that is a result for this node, too."""
 
 
+_FENCING = tuple(
+    f"fencing/test_fence_paths.py::test_{name}" for name in ("every_node_reaches_every_bmc", "a_peer_cuts_the_power")
+)
 _GUEST = "guests/test_each_guest.py::test_"
 _EACH_GUEST = tuple(
     f"{_GUEST}{name}" for name in ("killed", "migrated_there_and_back", "relocated", "without_its_network")
@@ -49,12 +52,9 @@ REQUIREMENTS: Final = (
     Requirement(
         "fence-paths",
         "Each node can fence every other node",
-        (
-            "fencing/test_fence_paths.py::test_every_node_reaches_every_bmc",
-            "fencing/test_fence_paths.py::test_a_peer_cuts_the_power",
-        ),
+        _FENCING,
         each="nodes",
-        of_each=("fencing/test_fence_paths.py::test_every_node_reaches_every_bmc",),
+        of_each=_FENCING,
     ),
     Requirement(
         "physical-power-cut",

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import zip_longest
 
@@ -97,7 +97,7 @@ def _timeline(test: TestFacts) -> TestTimeline:
         has_fault=fault is not None,
         probes=tuple(_probe(test, name, zero) for name in names),
         marks=_marks(test, zero),
-        expectations=tuple(_expectation(row, zero) for row in test.expects),
+        expectations=(*(_expectation(row, zero) for row in test.expects), *_audits(test)),
         paths=tuple(test.paths),
         broken=tuple(
             Broken(fault.proves, fault.of, fault.node or "")
@@ -138,6 +138,14 @@ def _marks(test: TestFacts, zero: int) -> tuple[Mark, ...]:
             at = _since(fault.heal_at, zero)
             marks.append(Mark(f"{fault.fault} heal", at, at, at, fault.type))
     return tuple(sorted(marks, key=lambda mark: (mark.at, mark.name)))
+
+
+def _audits(test: TestFacts) -> Iterator[Expectation]:
+    """Yield what audits and checks saw. After a fault there are a dozen, so those that found nothing are left out."""
+    for row in test.audits:
+        if row.get("answer") != "yes" or not test.faults:
+            name, answer, saw = (text(row.get(key)) for key in ("audit", "answer", "saw"))
+            yield Expectation(f"check {name}", None, answer, saw, None, None)
 
 
 def _expectation(row: dict[str, object], zero: int) -> Expectation:

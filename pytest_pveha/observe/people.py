@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from pytest_pveha.errors import SiteError
+from pytest_pveha.handles.power_offs import powered_off
 from pytest_pveha.observe import configuration, settings
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.snapshot import Snapshot
@@ -43,11 +44,19 @@ def as_people_left_it(observer: Observer, found: Snapshot, now: Snapshot) -> Sna
         managed = found.services.get(sid, "ignored").partition("@")[0] != "ignored"
         by = _MOVES if managed else stops
         at_rest = now.services.get(sid, "").startswith("started@") if managed else is_.startswith("stopped@")
-        if is_ != was and at_rest and any((kind, vmid) in tasks for kind in by):
-            theirs[sid] = is_
+        if is_ != was and at_rest and theirs.get(sid) != is_:
+            own = not managed and stops and sid not in site.guests.sids
+            if any((kind, vmid) in tasks for kind in by) or (own and _powered_off(observer, sid, is_)):
+                theirs[sid] = is_
     left = {sid: is_ for sid, is_ in theirs.items() if now.guests.get(sid) == is_}
     services = {sid: now.services[sid] for sid in left if sid in now.services}
     return replace(found, guests=found.guests | left, services=found.services | services)
+
+
+def _powered_off(observer: Observer, sid: str, place: str) -> bool:
+    """Return whether it is a VM that powered itself off on that node during the run."""
+    site, name = observer.site, place.partition("@")[2]
+    return name in site.nodes.names and powered_off(sid, site.nodes[name], observer.opened, site.clock.deadline(READ))
 
 
 def moved(found: Mapping[str, str], meant: Mapping[str, str]) -> list[str]:

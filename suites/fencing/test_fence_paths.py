@@ -18,7 +18,7 @@ def test_every_node_reaches_every_bmc(nodes, run, objectives):
 
 
 @pytest.mark.destructive(blast="one node and its guests", expected="6 min", breaks=("power-cut-by-peer",))
-@pytest.mark.roles("other")
+@pytest.mark.roles("each")
 @pytest.mark.needs(losses=1, proxmox=False)
 def test_a_peer_cuts_the_power(victim, nodes, guests, faults, run):
     """A command on one node cuts the power of another node, and of no other machine."""

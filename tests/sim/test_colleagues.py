@@ -28,7 +28,7 @@ ADMINISTRATORS = ("types_qm_set", "clicks", "backs_up", "moves_a_guest", "create
     [
         (ADMINISTRATORS, (r"vm:\d+: cores is new \(root@pam\)", r"guest vm:10\d: running@pve\d → running@pve\d")),
         pytest.param(("vm_reboots_itself", "container_reboots_itself"), (), marks=pytest.mark.proof),
-        (("vms_power_themselves_off", "container_reboots_itself"), ()),
+        (("vms_power_themselves_off", "container_reboots_itself"), (r"guest vm:20\d: running@pve\d → stopped@",)),
     ],
     ids=["administrators", "guests-reboot", "guests-power-off"],
 )

@@ -210,7 +210,10 @@ def test_older_journals_are_judged_as_before() -> None:
 
 
 def test_every_fence_path_of_the_cluster_counts() -> None:
-    """A node that the cluster has and the inventory lacks reached no BMC, and nobody reached its own."""
+    """A node that the cluster has and the inventory lacks reached no BMC, and nobody reached its own.
+
+    A BMC that lets peers log in may still refuse their command, so each node's power must have been cut by one.
+    """
     (fence,) = (one for one in REQUIREMENTS if one.id == "fence-paths")
     survey, cut = (f"suites/{path}" for path in fence.tests)
     paths = [
@@ -218,9 +221,11 @@ def test_every_fence_path_of_the_cluster_counts() -> None:
         for one, other in (("pve1", "pve2"), ("pve2", "pve1"))
     ]
     opened = Line(1, 0, "", 0, "", "run.open", None, {"rules": RULES})
-    for nodes, verdict in ((("pve1", "pve2"), "accepted"), (("pve1", "pve2", "pve3"), "not proven")):
+    two, three = ("pve1", "pve2"), ("pve1", "pve2", "pve3")
+    for nodes, victims, verdict in ((two, two, "accepted"), (three, three, "not proven"), (two, two[:1], "not proven")):
+        cuts = TestFacts(cut, faults=[Fault("f", "F", {}, "t", before=1, of=victims)])
         found = {"nodes": dict.fromkeys(nodes, "online")}
-        facts = Facts(open=opened, tests={survey: TestFacts(survey, paths=paths)}, found=found)
+        facts = Facts(open=opened, tests={survey: TestFacts(survey, paths=paths), cut: cuts}, found=found)
         assert asked(fence, Had(survey, "accepted"), Had(cut, "accepted"), facts=facts).verdict == verdict
 
 

@@ -30,7 +30,7 @@ def observer(*tasks: str) -> Observer:
     """A cluster that remembers these tasks, such as ``hamigrate 101``."""
     told = tuple(RecentTask(*task.split(" "), "eve@pam") for task in tasks)
     cluster = SimpleNamespace(proxmox=True, recent_tasks=lambda since, deadline: told)
-    site = SimpleNamespace(cluster=cluster, clock=LiveClock())
+    site = SimpleNamespace(guests=SimpleNamespace(sids=("vm:107",)), cluster=cluster, clock=LiveClock())
     return cast("Observer", SimpleNamespace(site=site, opened=0.0, left_by_people={}))
 
 
