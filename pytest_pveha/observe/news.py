@@ -19,6 +19,9 @@ SHOWN = 2
 QUOTED = 80
 """Characters of a line that an answer quotes."""
 
+CLOCKS = 1.0
+"""Seconds by which a line may seem older than its fault: a node's clock is known only to within a round trip."""
+
 
 _PROGRAMS = (
     r"(?:kvm|qemu-system-\w+|CPU \d+/KVM|corosync(?:-qdevic\w*)?|pmxcfs|watchdog-mux|pve-ha-[cl]rm|pvestatd|"
@@ -316,7 +319,7 @@ class Expected:
 
     def is_in_time(self, line: JournalLine) -> bool:
         """Whether the line was written while such lines were expected."""
-        return self.since <= line.at <= self.until
+        return self.since - CLOCKS <= line.at <= self.until
 
 
 def expected(headlines: Iterable[str], nodes: Iterable[str] = (), about: Iterable[str] = ()) -> list[Expected]:

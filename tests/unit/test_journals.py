@@ -12,10 +12,10 @@ from pytest_pveha.clock import SECOND, Deadline, LiveClock
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.logs import whole_journal
-from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.node import JournalLine, Node
 from pytest_pveha.observe.explained import RESETS, SETTLES, Explained
 from pytest_pveha.observe.journals import Journals
-from pytest_pveha.observe.news import expected
+from pytest_pveha.observe.news import Expected, expected
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.wire.ssh import CommandResult, Ssh
 
@@ -215,3 +215,9 @@ def test_a_fault_that_resets_no_node_explains_lines_for_half_a_minute() -> None:
     eyes.seconds = 1101.0
     eyes.listeners[0](seen(whole=True))
     assert explained.news[0].until == 1101.0 + SETTLES
+
+
+def test_a_line_may_seem_a_moment_older_than_its_fault() -> None:
+    """A kill is logged at once, and the node's clock is not known exactly."""
+    news = Expected("container-killed", since=1000.0)
+    assert [news.is_in_time(JournalLine(at, "systemd", "")) for at in (999.999, 998.0)] == [True, False]
