@@ -8,6 +8,7 @@ from pytest_pveha.errors import PreflightRefused, SiteError
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, Reach, Undo
 from pytest_pveha.faults.news import POWER_LOST
 from pytest_pveha.faults.power import BMC, TRIES, rescuers
+from pytest_pveha.faults.repairs import note_repair
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.pdu import Pdu
@@ -166,6 +167,7 @@ def switch_on(observer: Observer, node: Node) -> None:
     """Switch the node on at its BMC if that says off. Does nothing without a BMC."""
     clock = observer.site.clock
     if node.bmc is not None and not node.bmc.power_state(clock.deadline(BMC)).on:
+        note_repair(observer, f"{node.name} was off when it had mains again, so it was switched on by its BMC")
         node.bmc.set_power("on", clock.deadline(BMC))
 
 

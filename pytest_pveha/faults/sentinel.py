@@ -182,6 +182,11 @@ class Sentinel:
         # if the cluster decides which side loses, the answer may come from the losing side
         meant = any(reach.quorum.intended or reach.sides for reach in reaches)
         quorum = not view.membership.quorate and not meant
+        if lost and not any(reach.nodes for reach in reaches):
+            raise HarmSeen(
+                f"the fault was to cost no node, but the cluster lost {', '.join(lost)}"
+                f"{' and quorum' if quorum else ''} (no corosync link was left, or a reset): {_ENDS}"
+            )
         if lost:
             raise HarmSeen(
                 f"{', '.join(lost)} was lost too, while only {_names(reaches)} was to be"
@@ -309,7 +314,7 @@ class Sentinel:
         return any(task.id == sid.partition(":")[2] and _STOPS.fullmatch(task.type) for task in tasks)
 
     def _powered_off(self, sid: str, node: str) -> bool:
-        """Whether it is a VM that powered itself off."""
+        """Whether the guest powered itself off."""
         nodes, deadline = self.site.nodes, self.site.clock.deadline(READ)
         return node in nodes.names and powered_off(sid, nodes[node], self._since, deadline)
 

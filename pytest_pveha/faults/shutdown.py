@@ -6,6 +6,7 @@ The API tells the node, which acts two seconds later (POST /nodes/{node}/status,
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass
 
 from pytest_pveha.clock import SECOND
@@ -15,6 +16,7 @@ from pytest_pveha.faults.ha_requests import request
 from pytest_pveha.faults.news import BOOTS, POWER_LOST, News
 from pytest_pveha.faults.power import LINGERING, PowerCut
 from pytest_pveha.faults.repairs import note_repair
+from pytest_pveha.faults.resets import BMC, BOOT
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
 from pytest_pveha.handles import system
 from pytest_pveha.handles.node import Node
@@ -46,7 +48,10 @@ class CleanReboot(Fault):
     kind = "clean-reboot"
     family = "maintenance"
     danger = Danger.MAINTENANCE
-    undo = "wait until the node is back; if a guest keeps it from going down: ha-manager set SID --state stopped"
+    undo = (
+        "wait until the node is back, or switch it on if it is off; if a guest keeps it from going down: "
+        "ha-manager set SID --state stopped"
+    )
     takes = 300.0
     news = News(on_victims=(*BOOTS, "container-killed"), anywhere=("token-late", "link-down"))
 
@@ -206,7 +211,7 @@ def _up(observer: Observer, name: str) -> Answer:
     if view.membership is None or view.manager is None:
         return view.unseen()
     if not view.membership.online.get(name):
-        return no(f"{name} is no member")
+        return no(f"{name} is no member{_switched_off(observer, name)}")
     if system.state(observer.site.nodes[name], observer.site.clock.deadline(READ)) == system.STOPPING:
         return no(f"{name} is still going down")
     state = view.manager.nodes.get(name)
@@ -219,3 +224,13 @@ def _up(observer: Observer, name: str) -> Answer:
     if placed and not lrm.guarded:
         return no(f"the LRM of {name} is {lrm.state}, and does not guard {', '.join(placed)} yet")
     return yes(f"{name} is online, LRM {lrm.state}")
+
+
+def _switched_off(observer: Observer, name: str) -> str:
+    """Return the end of a sentence if the node should be back by now, and its BMC says that it is off."""
+    clock, bmc, left = observer.site.clock, observer.site.nodes[name].bmc, observer.began(f"membership/{name}")
+    if bmc is not None and left is not None and clock.now().mono - left > BOOT * SECOND:
+        with suppress(SiteError):
+            if not bmc.power_state(clock.deadline(BMC)).on:
+                return ", and its BMC says that it is switched off"
+    return ""

@@ -11,7 +11,7 @@ from pytest_pveha.faults.ha_requests import request
 from pytest_pveha.faults.maintenance import LRM
 from pytest_pveha.faults.process import RESTART
 from pytest_pveha.faults.repairs import note_repair
-from pytest_pveha.handles import leftovers
+from pytest_pveha.handles import leftovers, system
 from pytest_pveha.observe import configuration
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, Met, wait_until
@@ -47,6 +47,9 @@ two searches of the nodes."""
 ALIVE = 2
 """Live migrations home that may fail before a guest is relocated, once: HA also recovers guests that can't move alive
 because of a device or the processor's type."""
+
+AT_BOOT = 300.0
+"""Seconds that a node gets to start a guest by itself after its boot."""
 
 SHOWN = 3
 """Changes of the configuration that a message names."""
@@ -186,9 +189,24 @@ def _request(observer: Observer, found: Snapshot, now: Snapshot, asked: dict[str
             note_repair(observer, f"{sid} was in error, so it was disabled")
             request(observer, sid, "disabled")
         elif status == "running" and is_status == "stopped" and (service == "stopped" if managed else is_node == node):
+            since, _ = asked.setdefault(f"stopped {sid}", (present, 0))
+            if not managed and present - since < AT_BOOT * SECOND and _may_start_itself(observer, sid, node):
+                continue
             asked[sid] = present, moves
             note_repair(observer, f"{sid} was stopped on {is_node}, so it was started")
             site.cluster.start(sid, is_node, site.clock.deadline(READ))
+
+
+def _may_start_itself(observer: Observer, sid: str, node: str) -> bool:
+    """Return whether the node is still starting its guests after a boot, or has just started this one."""
+    site, deadline = observer.site, observer.site.clock.deadline
+    with suppress(SiteError):
+        return (
+            system.state(site.nodes[node], deadline(READ)) == system.STARTING
+            or any((task.type, task.node) == ("startall", node) for task in site.cluster.running_tasks(deadline(READ)))
+            or site.cluster.guest_status(sid, node, deadline(READ)) != "stopped"
+        )
+    return False
 
 
 def _free_lrms(observer: Observer, found: Snapshot, now: Snapshot, asked: dict[str, tuple[int, int]]) -> None:

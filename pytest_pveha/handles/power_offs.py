@@ -1,8 +1,11 @@
-"""VMs that powered themselves off, as their node's journal tells.
+"""Guests that powered themselves off, as their node's journal tells.
 
 When a QEMU ends, qmeventd runs ``qm cleanup VMID CLEAN GUEST``, which logs a line. The text is the same after a crash,
 but journald stores the writer's command line with it. Both flags are 1 only if the guest asked for the end; a signal
 gives ``1 0`` or ``0 0`` (measured with qmeventd of qemu-server 9.2.6 and QEMU 7.2).
+
+A container's unit ends successfully unless its lxc-start is killed. It also does if only its init is killed (measured
+with LXC 5.0.2). The kernel logs that if it did so for lack of memory; a person's signal can't be told from a power-off.
 """
 
 from __future__ import annotations
@@ -16,26 +19,42 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.node import Node
 
 _BY_THE_GUEST = re.compile(r".*/qm cleanup (\d+) 1 1")
+_UNIT_ENDED = re.compile(r"pve-container@(\d+)\.service: Deactivated successfully\.")
+_NO_MEMORY = re.compile(r"oom-kill:.*task_memcg=/lxc/(\d+)\b.*")
+"""Linux 6.17, mm/oom_kill.c, dump_oom_victim."""
+
+_AFTER_KILL = 90
+"""Seconds after a kill for lack of memory in which a container's end is taken for its result."""
 
 
 def power_offs(node: Node, since: float, deadline: Deadline) -> list[tuple[str, int]]:
-    """Return the VM's number and the moment of each power-off since then. Moments are epoch seconds of the node.
+    """Return the guest's number and the moment of each power-off since then. Moments are epoch seconds of the node.
 
     Raises:
         SiteError: the node doesn't answer.
     """
-    words = ("--no-pager", "-q", "-o", "json", "-t", "qmeventd", "--since", f"@{int(since)}")
-    found: dict[tuple[str, int], int] = {}
+    programs = ("-t", "qmeventd", "-t", "systemd", "-t", "kernel")
+    fields = "--output-fields=MESSAGE,_CMDLINE,_PID"
+    words = ("--no-pager", "-q", "-o", "json", fields, *programs, "--since", f"@{int(since)}")
+    cleanups: dict[tuple[str, int], int] = {}
+    killed: dict[str, int] = {}
+    containers = []
     for line in node.command(deadline, "journalctl", *words).split("\n"):
         with suppress(ValueError, TypeError, KeyError):  # a line without these fields proves nothing
             entry = json.loads(line)
-            if match := _BY_THE_GUEST.fullmatch(entry["_CMDLINE"]):
-                found.setdefault((match[1], int(entry["_PID"])), int(entry["__REALTIME_TIMESTAMP"]) // 1_000_000)
-    return [(vmid, at) for (vmid, _), at in found.items()]
+            at = int(entry["__REALTIME_TIMESTAMP"]) // 1_000_000
+            if match := _NO_MEMORY.fullmatch(entry["MESSAGE"]):
+                killed[match[1]] = at
+            elif match := _UNIT_ENDED.fullmatch(entry["MESSAGE"]):
+                if match[1] not in killed or at > killed[match[1]] + _AFTER_KILL:
+                    containers.append((match[1], at))
+            elif match := _BY_THE_GUEST.fullmatch(entry["_CMDLINE"]):
+                cleanups.setdefault((match[1], int(entry["_PID"])), at)
+    return [*((vmid, at) for (vmid, _), at in cleanups.items()), *containers]
 
 
 def powered_off(sid: str, node: Node, since: float, deadline: Deadline) -> bool:
-    """Return whether the guest is a VM that is known to have powered itself off on that node since then."""
+    """Return whether the guest is known to have powered itself off on that node since then."""
     with suppress(SiteError):
-        return sid.startswith("vm:") and any(sid == f"vm:{vmid}" for vmid, _ in power_offs(node, since, deadline))
+        return any(vmid == sid.partition(":")[2] for vmid, _ in power_offs(node, since, deadline))
     return False

@@ -1,4 +1,4 @@
-"""The state of a node's whole system according to systemd: running, or shutting down."""
+"""The state of a node's whole system according to systemd: booting, running, or shutting down."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote
 
-STOPPING = "stopping"
-"""The system is shutting down (systemctl(1), is-system-running)."""
+STARTING, STOPPING = "starting", "stopping"
+"""The system's boot isn't over; it is shutting down (systemctl(1), is-system-running)."""
 
-_STATES = frozenset({"initializing", "starting", "running", "degraded", "maintenance", STOPPING, "offline", "unknown"})
+_STATES = frozenset({"initializing", STARTING, "running", "degraded", "maintenance", STOPPING, "offline", "unknown"})
 
 
 def state(node: Node, deadline: Deadline) -> str:

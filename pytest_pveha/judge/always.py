@@ -119,7 +119,7 @@ def begin_of_faults(test: TestFacts) -> int | None:
 
 @rule
 def runs_on_two_nodes(test: TestFacts) -> Iterator[Breach]:
-    """A guest never runs on two nodes at the same time, except while HA or a task moves it.
+    """A guest never runs on two nodes at the same time, except while HA or a task moves it between them.
 
     Nor does a canary write from two lives at the same time.
     """
@@ -136,6 +136,8 @@ def runs_on_two_nodes(test: TestFacts) -> Iterator[Breach]:
         moves = history.moves(test, sid) + ([] if managed else history.tasks(test, sid, MIGRATING))
         if test.tasks is not None:
             yield from _unseen_twins(test, sid, stays, moves)
+            for node, parties in history.outsiders(test, sid):
+                yield Breach(sid, 1, f"{node} ran it while it migrated between {' and '.join(sorted(parties))}")
         for (here, spans), (there, others) in combinations(sorted(stays.items()), 2):
             both = [(max(one[0], other[0]), min(one[1], other[1])) for one in spans for other in others]
             total = sum(end - start for span in both for start, end in _without(span, moves))
@@ -180,7 +182,10 @@ def relapses(test: TestFacts) -> Iterator[Breach]:
 
 @rule
 def late_recoveries(test: TestFacts) -> Iterator[Breach]:
-    """No outage of a guest under HA lasts longer than its RTO, unless the test claims another time for the guest."""
+    """No outage of a guest under HA lasts longer than its RTO, unless the test claims another time for it.
+
+    A claim doesn't cover outages that begin after it and after the last heal, such as on the way home.
+    """
     _nodes(test)
     guests = {sid: mapping(row) for sid, row in mapping(test.scene.get("guests")).items()}
     limits = {sid: rto for sid, row in guests.items() if row.get("ha") is True and (rto := real(row.get("rto")))}
@@ -188,14 +193,14 @@ def late_recoveries(test: TestFacts) -> Iterator[Breach]:
         raise NoSubject
     begin, unsure = begin_of_faults(test) or 0, ""
     claimed = _claimed(test, *TIMES_AWAY)
+    later = max([test.claimed_at or NEVER, *(fault.healed_at or 0 for fault in test.faults)])
     for sid, rto in sorted(limits.items()):
-        if sid in claimed:
-            continue
         stopped = [
             (seen.low, seen.high) for seen in test.told(f"service/{sid}") if seen.new.partition("@")[0] in STOPPED
         ]
         away = [outage for probe in test.probes(sid) for outage in silences(test, probe) if outage.end[1] > begin]
         away = [outage for outage in away if outage.begin[0] and not touches(outage.possibly, stopped)]
+        away = [outage for outage in away if sid not in claimed or outage.begin[0] > later]
         if not away:
             continue
         begun, ended = max((outage.surely for outage in away), key=lambda span: span[1] - span[0])
@@ -302,12 +307,12 @@ def _lives_at_once(test: TestFacts, sid: str) -> int:
 
 
 def _unseen_twins(test: TestFacts, sid: str, stays: Mapping[str, list[Span]], moves: list[Span]) -> Iterator[Breach]:
-    """Yield a breach for each QEMU that ended unseen while the VM surely ran on another node, and was not moved."""
+    """Yield a breach for each process that ended unseen while the guest surely ran elsewhere, and was not moved."""
     for end in history.unseen_ends(test, sid):
         here = history.node_of(end)
         others = [node for node, spans in stays.items() if any(a <= end.low and end.high <= b for a, b in spans)]
         if others and not touches((end.low - SOON, end.high), moves):
-            yield Breach(sid, 1, f"{here} and {others[0]} both ran it: by its journal, a QEMU of it ended on {here}")
+            yield Breach(sid, 1, f"{here} and {others[0]} both ran it: by its journal, it ended on {here}")
 
 
 def _nodes(test: TestFacts) -> list[str]:
@@ -361,21 +366,8 @@ def _costly(test: TestFacts, sid: str) -> list[int]:
 def _restarted(test: TestFacts, sid: str) -> str:
     wanted = history.asked_for(test, sid)
     ends = [seen for seen in history.ends(test, sid) if not touches((seen.low, seen.high), wanted)]
-    ends = [seen for seen in ends if not _powered_off(test, sid, seen)]
     own = history.reboots(test, sid) if sid.startswith("ct:") else 0
     return f"its process ended on {history.node_of(ends[-1])}" if len(ends) > own else ""
-
-
-def _powered_off(test: TestFacts, sid: str, end: Seen) -> bool:
-    """Return whether it is a container that may have shut itself down. Nothing on its node tells that from a crash.
-
-    Only one without HA stays off then. Until two minutes after a fault's heal, that fault is taken for the cause.
-    """
-    if sid.startswith("vm:") or mapping(mapping(test.scene.get("guests")).get(sid)).get("ha") is True:
-        return False
-    soon = [(fault.before, (fault.heal_at or NEVER) + SOON) for fault in test.faults if fault.before is not None]
-    again = any(end.low <= low < (test.claimed_at or NEVER) for low, _ in history.starts(test, sid))
-    return not again and not touches((end.low, end.high), soon)
 
 
 def _unsteady(test: TestFacts, sid: str) -> str:

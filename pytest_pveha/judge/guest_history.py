@@ -24,7 +24,7 @@ SOON: Final = 120 * SECOND
 
 BY_PEOPLE: Final = r"(qm|vz)(reboot|reset|suspend|pause|rollback|snapshot|restore|destroy)|vzdump|stopall|poweroff"
 """Types of tasks that may end or hold up a guest's process, and that HA never begins (qemu-server, pve-container).
-``poweroff`` is no task of the cluster: the VM powered itself off."""
+``poweroff`` is no task of the cluster: the guest powered itself off."""
 
 MIGRATING: Final = r"(qm?|vz)migrate"
 """Types of tasks that move a guest."""
@@ -98,6 +98,24 @@ def moves(test: TestFacts, sid: str, states: Sequence[str] = MOVING) -> list[Spa
             spans.append((begin, max([seen.high, *(start for start in there[:1] if start <= seen.high + SOON)])))
         since = None
     return spans if since is None else [*spans, (since, NEVER)]
+
+
+def outsiders(test: TestFacts, sid: str) -> Iterator[tuple[str, set[str]]]:
+    """Yield each node that ran the VM while it was migrated alive between two other nodes, with those two.
+
+    Not if there were several migrations: HA doesn't show the target of one that failed.
+    """
+    for move in live_migrations(test, sid):
+        changed = [seen for seen in test.told(f"service/{sid}") if touches((seen.low, seen.high), [move])]
+        parties = {state.partition("@")[2] for seen in changed for state in (seen.old, seen.new) if state}
+        if (
+            len(parties) != 2
+            or sum(touches(task, [(move[0] - SOON, move[1])]) for task in tasks(test, sid, MIGRATING)) > 1
+        ):
+            continue
+        signs = [*(seen for seen in test.told(f"runs/{sid}@") if seen.old == "gone"), *unseen_ends(test, sid)]
+        for node in sorted({node_of(seen) for seen in signs if touches((seen.low, seen.high), [move])} - parties):
+            yield node, parties
 
 
 def departures(test: TestFacts, sid: str) -> int:

@@ -407,8 +407,10 @@ def _judged(test: TestFacts, *, rules: bool) -> TestVerdict:
     broken = [claim for claim in always_claimed if claim.verdict != "accepted"]
     if _audit_findings(test):  # these say the same, and more
         broken = [claim for claim in broken if claim.measure != always.harm_found_by_audits.__name__]
+    first_of_rule = {claim.measure: claim for claim in reversed(broken) if always.is_cause(claim)}
+    causes = [claim for claim in broken if claim in first_of_rule.values()]  # more would crowd out what led to them
     findings = [
-        *((claim.verdict, claim.reason) for claim in broken if always.is_cause(claim)),
+        *((claim.verdict, claim.reason) for claim in causes),
         *_close_findings(test),
         *(finding for fault in test.faults for finding in _heal_findings(fault)),
         *(finding for fault in test.faults for finding in _effect_findings(test, fault)),
@@ -419,7 +421,7 @@ def _judged(test: TestFacts, *, rules: bool) -> TestVerdict:
             ("inconclusive", f"the journal's {line}, so something that the test observed is unknown")
             for line in test.spoilt
         ),
-        *((claim.verdict, claim.reason) for claim in broken if not always.is_cause(claim)),
+        *((claim.verdict, claim.reason) for claim in broken if claim not in causes),
     ]
     if fired := _fired_findings(test):  # the fault ended too early, so missed expectations and claims prove nothing
         harm = [*_audit_findings(test), *fired]
@@ -430,12 +432,15 @@ def _judged(test: TestFacts, *, rules: bool) -> TestVerdict:
     if nothing and not findings:  # if something kept the test from making claims, that is the reason
         findings.append(("not proven", "it makes no claim, so it proves nothing"))
     verdict = min((verdict for verdict, _ in findings), key=WORST_FIRST.index, default="accepted")
-    reasons = [reason for word, reason in findings if word == verdict]
+    reason = _sentence([reason for word, reason in findings if word == verdict])
+    missed = [said for word, said in findings if word == "rejected" and said not in reason]
+    if verdict == "dirty" and missed:
+        reason += f" (also found: {_sentence(missed)})"
     return TestVerdict(
         id=test.id,
         title=test.title,
         verdict=verdict,
-        reason=_sentence(reasons) + _failed_tasks(test, verdict) if verdict != "accepted" else _accepted(claims),
+        reason=reason + _failed_tasks(test, verdict) if verdict != "accepted" else _accepted(claims),
         claims=(*claims, *always_claimed),
         phases=tuple(phases(test)),
         repaired=tuple(dict.fromkeys(test.repairs)),
@@ -498,7 +503,7 @@ def _close_finding(test: TestFacts, close: dict[str, Any]) -> list[Finding]:
     if outcome == "interrupted":
         return [("not proven", f"interrupted: {reason}")]
     if error in _BY_ERROR:
-        return [(_BY_ERROR[error], reason)]
+        return [(_BY_ERROR[error], reason.removeprefix("not proven: "))]
     if outcome == "skipped":
         return [("not proven", f"skipped: {reason}")]
     if outcome == "passed" and not error:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 
 from pytest_pveha.clock import SECOND
@@ -28,8 +28,8 @@ SHOWN = 3
 QUOTED = 200
 """Maximum length of a task's error."""
 
-_ASKS = re.compile(r"qm(?:shutdown|stop|reboot|igrate)|stopall|vzdump")
-"""Types of tasks that may ask a VM to shut down."""
+_ASKS = re.compile(r"(?:qm|vz)(?:shutdown|stop|reboot)|qmigrate|vzmigrate|stopall|vzdump")
+"""Types of tasks that may ask a guest to shut down."""
 
 _TROUBLE = re.compile(r"ERROR: |failed|can't|unable", re.IGNORECASE)
 """A log line that says what went wrong (pve-guest-common, AbstractMigrate.pm, log)."""
@@ -49,10 +49,12 @@ class ClusterTasks:
             with suppress(SiteError):
                 self._read()
 
-    def write(self, vms_ended_on: Iterable[Node] = ()) -> None:
+    def write(self, ended: Iterable[tuple[Node, Collection[str]]] = ()) -> None:
         """Read the tasks a last time, and write them all. If they can't be read now, nothing is written.
 
-        A VM that powered itself off on one of these nodes is written like a task, of type ``poweroff``.
+        Args:
+            ended: nodes, each with guests whose process ended there. One that powered itself off is written like a
+                task, of type ``poweroff``.
         """
         with suppress(SiteError):
             self._read()
@@ -65,8 +67,9 @@ class ClusterTasks:
             rows = [[task.type, task.id, task.node, mono(task.began - SLACK), mono(end + SLACK)] for task, end in tasks]
             rows += [
                 ["poweroff", vmid, node.name, mono(at - SHUTS_DOWN), mono(at + SLACK)]
-                for node in vms_ended_on
+                for node, sids in ended
                 for vmid, at in self._power_offs(node)
+                if f"vm:{vmid}" in sids or f"ct:{vmid}" in sids
             ]
             took = sorted([task.type, task.id, task.took] for task, _ in tasks if task.took is not None)
             self._observer.write("tasks", {"tasks": rows, "took": took, "failed": self._failed()})

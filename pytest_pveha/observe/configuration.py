@@ -93,6 +93,8 @@ class Change:
     @property
     def in_words(self) -> str:
         """What has changed. Values of files are digests, so they are left out."""
+        if self.before in (ENABLED, RUNS) and self.is_loss:
+            return f"{self.part}: {self.item} is no longer {'enabled' if self.after is None else 'running'}"
         if not self.is_of_file:
             return f"{self.part}: {self.item}: {self.before or 'none'} → {self.after or 'none'}"
         how = "is new" if self.before is None else "is gone" if self.after is None else "differs"
@@ -213,11 +215,12 @@ def _makers(
     change: Change, writes: Iterable[configuration.Write], tasks: Iterable[tuple[str, str, str]]
 ) -> Iterator[str]:
     kind, colon, vmid = change.part.partition(":")
+    migrations = []
     if colon and kind in ("vm", "ct"):
         pattern = _GUEST_PATH.format(vmid=vmid)
-        for name, about, user in tasks:
-            if about == vmid and (_TASKS.fullmatch(name) or (name in _MIGRATIONS and DISK.fullmatch(change.item))):
-                yield f"{user}, task {name}"
+        own = [(name, f"{user}, task {name}") for name, about, user in tasks if about == vmid]
+        yield from (who for name, who in own if _TASKS.fullmatch(name))
+        migrations = [who for name, who in own if name in _MIGRATIONS and DISK.fullmatch(change.item)]
     elif change.part == RESOURCES:
         vmid = change.item.partition(":")[2]
         pattern = _RESOURCE_PATH.format(vmid=vmid)
@@ -237,6 +240,7 @@ def _makers(
         words = [re.escape(word) for word in (folder.rpartition("/")[2], name.partition(".")[0]) if word]
         pattern = _PATHS.get(change.part, rf".*/(?:{'|'.join(words)})(?:/.*|)")
     yield from (write.who for write in writes if re.fullmatch(pattern, write.path) and _about(write, change.item))
+    yield from migrations  # last, because most of them change no disk
 
 
 def _about(write: configuration.Write, item: str) -> bool:

@@ -47,8 +47,13 @@ class GuestProcesses:
         self._silent: set[str] = set()
         self._booted: dict[str, int] = {}
         """Node → when its last boot was noticed (mono ns)."""
-        self.vms_ended_on: set[str] = set()
-        """Nodes on which a VM's process ended while the node ran on."""
+        self._first: dict[str, set[str]] = {}
+        """Node → the guests that ran there at its first answer."""
+        self.ended: dict[str, set[str]] = {}
+        """Node → the guests that may have powered themselves off: their process ended while the node ran on.
+
+        Not containers that came during the test, because an init that gives up there looks the same.
+        """
         for name in nodes.names:
             self._streaks.expect(name)
         self._task = self._clock.spawn("guest-processes", self._loop)
@@ -96,6 +101,7 @@ class GuestProcesses:
         asked, answered = processes.asked_at.mono, processes.answered_at.mono
         since, before = self._last.get(node, (None, {}))
         now = {sid: begun(processes, sid) for sid in processes.ages}
+        first = self._first.setdefault(node, set(now))
         for sid in sorted({*before, *now}):
             low, high = now.get(sid, (asked, answered))
             if sid in before and sid in now and low <= before[sid] + ANEW:
@@ -105,8 +111,8 @@ class GuestProcesses:
                 continue
             if sid in before:
                 self._write(sid, node, "running", "gone", since, min(answered, max(since, high)))
-                if sid.startswith("vm:") and self._boots[node][1] == processes.boot_id:
-                    self.vms_ended_on.add(node)
+                if self._boots[node][1] == processes.boot_id and (sid.startswith("vm:") or sid in first):
+                    self.ended.setdefault(node, set()).add(sid)
             if sid in now:
                 low = max(since, low)
                 self._write(sid, node, "gone", "running", low, max(low, high))

@@ -259,6 +259,10 @@ HEADLINES = {
         Headline(  # corosync 3.1, exec/main.c
             "corosync-late", "corosync was scheduled late", ("corosync",), r"main process was not scheduled", early=True
         ),
+        Headline(  # kronosnet, libknet/threads_pmtud.c
+            "mtu-wrong", "large packets of a corosync link didn't arrive", ("corosync",),
+            r"possible MTU misconfiguration detected", early=True, warns=UNPLANNED,
+        ),
         Headline(  # pve-cluster 9.1, pmxcfs/dfsm.c; some come with each new membership
             "messages-late", "the cluster file system could not send for seconds", ("pmxcfs",),
             r"cpg_send_message retried \d{2,} times", early=True, warns=UNPLANNED,

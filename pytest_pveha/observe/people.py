@@ -54,7 +54,7 @@ def as_people_left_it(observer: Observer, found: Snapshot, now: Snapshot) -> Sna
 
 
 def _powered_off(observer: Observer, sid: str, place: str) -> bool:
-    """Return whether it is a VM that powered itself off on that node during the run."""
+    """Return whether the guest powered itself off on that node during the run."""
     site, name = observer.site, place.partition("@")[2]
     return name in site.nodes.names and powered_off(sid, site.nodes[name], observer.opened, site.clock.deadline(READ))
 

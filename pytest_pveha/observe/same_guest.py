@@ -1,6 +1,6 @@
 """Whether a guest is the one that it was: its pages, host name and clock.
 
-Its marks are read once, before the first fault of a run. They stay in memory, since a page may contain what no journal
+Its marks are read before the first fault of a run. They stay in memory, since a page may contain what no journal
 should.
 """
 
@@ -32,6 +32,10 @@ CLOCK = 10.0
 """Seconds by which a guest's clock may differ from ours."""
 MOST = 0.5
 """The part of a page's stable text that must be there again: news and offers change."""
+FILLED, FEW = 2 / 3, 5
+"""The part of a page's number of texts that it must have again, unless it lacks only a few: news replace each other."""
+
+EXPIRED = ", expired"
 
 _ERROR = re.compile(
     r"\b(?:error establishing|(?:database|fatal|server|application|connection) error|service unavailable|bad gateway|"
@@ -46,8 +50,8 @@ _BARE = re.compile(r"<[/!]?[\w-]*(?: html)?\s*/?>", re.IGNORECASE)
 class Marks:
     """What identifies a guest. An empty or None value wasn't observed."""
 
-    pages: Mapping[str, frozenset[str]] = field(default_factory=dict)
-    """URL → texts that were the same each time."""
+    pages: dict[str, frozenset[str]] = field(default_factory=dict)
+    """URL → texts that were the same each time, also in every later comparison that found the same page."""
     certificates: Mapping[str, str] = field(default_factory=dict)
     """URL → for whom the server's certificate is, and by whom."""
     name: str | None = None
@@ -93,7 +97,7 @@ def _shown(observer: Observer, page: Page) -> tuple[frozenset[str], str] | None:
         return None
     if answer.status != page.expect:
         return None
-    return texts_of(answer.body.decode(errors="replace")), issued_to(answer.certificate)
+    return texts_of(answer.body.decode(errors="replace")), issued_to(answer.certificate, clock.now().utc / SECOND)
 
 
 def texts_of(page: str) -> frozenset[str]:
@@ -102,8 +106,12 @@ def texts_of(page: str) -> frozenset[str]:
     return frozenset(piece for piece in pieces if piece and not _BARE.fullmatch(piece))
 
 
-def issued_to(certificate: bytes) -> str:
-    """Return the names in a certificate and the organisation that issued it, which a renewal doesn't change."""
+def issued_to(certificate: bytes, now: float = 0.0) -> str:
+    """Return what a renewal doesn't change: a certificate's names, the organisation that issued it, and its validity.
+
+    Args:
+        now: the moment at which it must not have expired (epoch s).
+    """
     if not certificate:
         return ""
     try:
@@ -115,7 +123,8 @@ def issued_to(certificate: bytes) -> str:
             subject = ", ".join(sorted(str(name.value) for name in names))
     except ValueError:
         return ""
-    return f"{subject}, issued by {issuer[0].rfc4514_string() if issuer else read.issuer.rfc4514_string()}"
+    expired = EXPIRED if read.not_valid_after_utc.timestamp() < now else ""
+    return f"{subject}, issued by {(issuer[0] if issuer else read.issuer).rfc4514_string()}{expired}"
 
 
 def _inside(observer: Observer, guest: Guest, node: str) -> tuple[str | None, float | None]:
@@ -133,7 +142,10 @@ def _inside(observer: Observer, guest: Guest, node: str) -> tuple[str | None, fl
 
 
 def compare(observer: Observer, guest: Guest, node: str, before: Marks) -> Answer:
-    """Say whether the guest, which runs on that node, has its marks again. What it had not is not asked for."""
+    """Say whether the guest, which runs on that node, has its marks again. What it had not is not asked for.
+
+    Texts that have changed on the same page are taken out of the marks, so that news don't add up during a night.
+    """
     wrong: list[str] = []
     silent: list[str] = []
     for page in guest.pages:
@@ -143,11 +155,11 @@ def compare(observer: Observer, guest: Guest, node: str, before: Marks) -> Answe
             silent.append(f"{page.url} doesn't answer")
             continue
         stable = before.pages[page.url]
-        if len(stable & shown[0]) < MOST * len(stable):
-            wrong.append(f"{page.url} shows another page")
-        elif stable - shown[0] and (error := next(iter(sorted(_errors(shown[0]) - _errors(stable))), "")):
-            wrong.append(f"{page.url} shows another page, which says {error!r}")
-        if (was := before.certificates.get(page.url)) and shown[1] != was:
+        if how := _differs(stable, shown[0]):
+            wrong.append(f"{page.url} shows another page, {how}")
+        else:
+            before.pages[page.url] = stable & shown[0]
+        if (was := before.certificates.get(page.url)) and shown[1] not in (was, was.removesuffix(EXPIRED)):
             wrong.append(f"{page.url} has another certificate ({was} → {shown[1] or 'none'})")
     if before.name is not None:
         name, ahead = _inside(observer, guest, node)
@@ -160,6 +172,16 @@ def compare(observer: Observer, guest: Guest, node: str, before: Marks) -> Answe
     if wrong:
         return no("; ".join(wrong))
     return cant_tell("; ".join(silent)) if silent else yes("the same guest")
+
+
+def _differs(stable: frozenset[str], shown: frozenset[str]) -> str:
+    """Return why these texts are of another page than the stable ones; empty if they aren't."""
+    if stable - shown and (errors := sorted(_errors(shown) - _errors(stable))):
+        return f"which says {errors[0]!r}"
+    emptied = len(shown) < FILLED * len(stable) and len(stable) - len(shown) > FEW
+    if emptied or len(stable & shown) < MOST * len(stable):
+        return f"which has only {len(stable & shown)} of its {len(stable)} texts"
+    return ""
 
 
 def _errors(texts: frozenset[str]) -> set[str]:

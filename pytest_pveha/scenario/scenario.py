@@ -28,12 +28,12 @@ from pytest_pveha.observe.ceph_witness import CephWitness
 from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.copies import RestoredCopy, keep_apart
 from pytest_pveha.observe.fence_paths import survey
+from pytest_pveha.observe.guest_ends import note_guest_ends
 from pytest_pveha.observe.news import expected
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.reachable import answering
 from pytest_pveha.observe.room_latency import measure
 from pytest_pveha.observe.snapshot import Snapshot
-from pytest_pveha.observe.vm_ends import note_vm_ends
 from pytest_pveha.observe.witness import Witness
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.scenario.as_before import AsBefore
@@ -379,10 +379,11 @@ class Scenario:
                         answers["canaries_write"] = self._watch.ledger.write_again()
                     scene = self._scene()
                     answers |= {invariant.name: answer for invariant, answer in audit(scene)}
-                    note_vm_ends(scene)
+                    note_guest_ends(scene)
                     if self._as_before is not None:
                         found = self._not_the_same, self._watch.failed_requests()
                         answers["same_guests"] = self._as_before.guests(scene, *found)
+                    self._watch.catch_up()
                     for name, answer in answers.items():
                         self._write_audit(name, answer)
                     self._left_changed = any(

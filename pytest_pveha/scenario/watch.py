@@ -36,6 +36,9 @@ SPARE = 2
 AGAIN = 2.0
 """Seconds before a later fault of the same test, in which the probes become fast again."""
 
+CATCH_UP = 10.0
+"""Seconds in which every probe is asked again."""
+
 CANARIES_WRITE = 8 * SECOND
 """Nanoseconds for which canaries write before a fault: enough for 30 writes, even if only four succeed in a second."""
 
@@ -135,10 +138,19 @@ class Watch:
         """Return the VMs whose disk requests have failed since the first fault."""
         return {} if self._vm_counters is None else self._vm_counters.failed()
 
+    def catch_up(self) -> None:
+        """Give the probes time to see the end of an outage, such as of a container that has just come home."""
+        site, answers = self._observer.site, self._observer.guest_answers
+        running = [guest for guest in site.guests if self._before.guests.get(guest.sid, "").startswith("running@")]
+        deadline = site.clock.deadline(CATCH_UP)
+        while any(map(answers.silent, running)) and deadline.remaining() > 0:
+            site.clock.sleep(0.5)
+
     def note_tasks(self, victims: Collection[str]) -> None:
-        """Write which tasks the cluster ran during the test. VMs on these nodes didn't end of their own accord."""
-        ended = () if self._guest_processes is None else self._guest_processes.vms_ended_on.difference(victims)
-        self._tasks.write([node for node in self._observer.site.nodes if node.name in ended])
+        """Write which tasks the cluster ran during the test. Guests on these nodes didn't end of their own accord."""
+        ended = {} if self._guest_processes is None else self._guest_processes.ended
+        nodes = [node for node in self._observer.site.nodes if node.name in ended and node.name not in victims]
+        self._tasks.write([(node, ended[node.name]) for node in nodes])
 
     def mark(self) -> None:
         """Write how long the answers took so far: what follows is measured by itself."""

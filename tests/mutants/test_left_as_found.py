@@ -88,7 +88,7 @@ def test_what_a_fault_leaves_behind_is_named() -> None:
     for words in (
         "/etc/corosync/corosync.conf: the cluster's → not the cluster's",
         "/srv/dump: mounted → none",
-        "pvescheduler.service: enabled and running → enabled",
+        "pvescheduler.service is no longer running",
         "vm:101: memory differs",
         "storage.cfg: dir: local differs",
     ):

@@ -171,3 +171,9 @@ def container_reboots_itself(site: Site) -> None:
 def vms_power_themselves_off(site: Site) -> None:
     for ha in (True, False):
         _once_a_node_is_lost(site, 20.0, lambda ha=ha: site.shut_guest_down(_bystander(site, "vm", ha=ha)[0]))
+
+
+@defect("the administrators of two containers, with and without HA, power them off from inside")
+def containers_power_themselves_off(site: Site) -> None:
+    for ha in (True, False):
+        _once_a_node_is_lost(site, 20.0, lambda ha=ha: site.shut_guest_down(_bystander(site, "ct", ha=ha)[0]))

@@ -16,6 +16,7 @@ GUESTS = [
 ]
 OTHERS = [
     *({"id": f"vm:{200 + number}", "node": f"pve{number}", "ha": False} for number in (1, 2, 3)),
+    *({"id": f"ct:{220 + number}", "node": f"pve{number}", "ha": False} for number in (1, 2, 3)),
     *({"id": f"vm:{210 + number}", "node": f"pve{number}", "state": "stopped"} for number in (1, 2, 3)),
 ]
 
@@ -29,8 +30,11 @@ ADMINISTRATORS = ("types_qm_set", "clicks", "backs_up", "moves_a_guest", "create
         (ADMINISTRATORS, (r"vm:\d+: cores is new \(root@pam\)", r"guest vm:10\d: running@pve\d → running@pve\d")),
         pytest.param(("vm_reboots_itself", "container_reboots_itself"), (), marks=pytest.mark.proof),
         (("vms_power_themselves_off", "container_reboots_itself"), (r"guest vm:20\d: running@pve\d → stopped@",)),
+        pytest.param(
+            ("containers_power_themselves_off",), (r"guest ct:22\d: running@pve\d → stopped@",), marks=pytest.mark.slow
+        ),
     ],
-    ids=["administrators", "guests-reboot", "guests-power-off"],
+    ids=["administrators", "guests-reboot", "guests-power-off", "containers-power-off"],
 )
 def test_their_work_is_no_harm(names: tuple[str, ...], told: tuple[str, ...]) -> None:
     """What Proxmox VE logs explains backups, edits, new guests, migrations and reboots. Nothing is undone."""

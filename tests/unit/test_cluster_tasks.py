@@ -39,10 +39,32 @@ def test_a_power_off_is_the_guests_own_unless_a_task_asked_for_it() -> None:
         {"_CMDLINE": f"/usr/bin/perl /usr/sbin/qm cleanup {flags}", "_PID": "7", "__REALTIME_TIMESTAMP": f"{now}000000"}
         for flags in ("101 1 1", "101 1 1", "102 1 1", "103 0 0", "104 1 0")
     ]
-    journal = "\n".join([*map(json.dumps, entries), "{}", "[]", "half a li"])
+    journal = "\n".join(
+        [*(json.dumps({**entry, "MESSAGE": "Starting cleanup"}) for entry in entries), "{}", "[]", "half a li"]
+    )
     tasks = [RecentTask("qmshutdown", "102", "root@pam", 9, "n1", now - 8)]
     cluster = SimpleNamespace(proxmox=True, recent_tasks=lambda *_: tasks)
     lines = {}
     observer = SimpleNamespace(site=SimpleNamespace(clock=LiveClock(), cluster=cluster), write=lines.__setitem__)
-    ClusterTasks(observer).write([SimpleNamespace(name="n1", command=lambda *_: journal)])
+    ClusterTasks(observer).write(
+        [(SimpleNamespace(name="n1", command=lambda *_: journal), {"vm:101", "vm:102", "vm:103", "vm:104"})]
+    )
     assert [row[:3] for row in lines["tasks"]["tasks"]] == [["qmshutdown", "102", "n1"], ["poweroff", "101", "n1"]]
+
+
+def test_a_container_whose_unit_ends_well_has_powered_itself_off() -> None:
+    """A task stopped 202, 203 was killed, the kernel killed the init of 204, and 205 came during the test."""
+    now = int(LiveClock().now().utc / SECOND)
+    texts = [
+        "pve-container@203.service: Main process exited, code=killed, status=9/KILL",
+        "oom-kill:constraint=CONSTRAINT_MEMCG,oom_memcg=/lxc/204,task_memcg=/lxc/204/ns/init.scope,task=systemd,pid=9",
+        *(f"pve-container@{vmid}.service: Deactivated successfully." for vmid in (201, 202, 204, 205)),
+    ]
+    journal = "\n".join(json.dumps({"MESSAGE": text, "__REALTIME_TIMESTAMP": f"{now}000000"}) for text in texts)
+    tasks = [RecentTask("vzshutdown", "202", "root@pam", 9, "n1", now - 8)]
+    cluster = SimpleNamespace(proxmox=True, recent_tasks=lambda *_: tasks)
+    lines = {}
+    observer = SimpleNamespace(site=SimpleNamespace(clock=LiveClock(), cluster=cluster), write=lines.__setitem__)
+    node = SimpleNamespace(name="n1", command=lambda *_: journal)
+    ClusterTasks(observer).write([(node, {"ct:201", "ct:202", "ct:203", "ct:204"})])
+    assert [row[:2] for row in lines["tasks"]["tasks"]] == [["vzshutdown", "202"], ["poweroff", "201"]]

@@ -87,6 +87,17 @@ def test_a_migration_has_two_processes(states: tuple[str, ...]) -> None:
     assert result_of("runs_on_two_nodes", *moves, *both)[0] == "accepted"
 
 
+def test_a_migration_excuses_no_third_node() -> None:
+    """The guest moves from pve2 to pve3, and pve1 runs it meanwhile."""
+    move = [
+        seen("service/vm:101", "started@pve2", "migrate@pve2", 410.0, 411.0),
+        seen("service/vm:101", "migrate@pve2", "started@pve3", 489.0, 490.0),
+        *runs("vm:101", "pve2", 127, 480)[1:],
+    ]
+    assert result_of("runs_on_two_nodes", *move)[0] == "accepted"
+    assert result_of("runs_on_two_nodes", *move, *runs("vm:101", "pve1", 420, 440))[0] == "rejected"
+
+
 def test_unread_processes_tell_nothing() -> None:
     """A node that lives, and whose processes nobody read, may run any guest."""
     unread = [entry for entry in accepted_run() if entry.data.get("probe") != "processes:pve2"]
@@ -290,6 +301,10 @@ def test_the_reset_of_another_node_is_harm() -> None:
 
 def away(seconds: float, *claims: Entry, **guest: Any) -> dict[str, Any]:
     """The verdict on a run in which the guest did not answer for that long, and that claims only this about it."""
+    return judged(run_with_outage(seconds, *claims, **guest))
+
+
+def run_with_outage(seconds: float, *claims: Entry, **guest: Any) -> list[Entry]:
     entries = [
         entry
         for entry in changed(accepted_run(), "scene", guests={"vm:101": HOME | guest})
@@ -297,7 +312,7 @@ def away(seconds: float, *claims: Entry, **guest: Any) -> dict[str, Any]:
         and not (entry.data.get("probe") == "tcp:vm:101" and entry.kind == "samples" and entry.data["last"] > ns(0))
     ]
     bad, good = samples("tcp:vm:101", "bad", 0, seconds), samples("tcp:vm:101", "good", seconds + 0.1, 900)
-    return judged([*entries[:-3], *claims, bad, *([good] if seconds < 900 else []), *entries[-3:]])
+    return [*entries[:-3], *claims, bad, *([good] if seconds < 900 else []), *entries[-3:]]
 
 
 @pytest.mark.parametrize(
@@ -322,10 +337,14 @@ def test_a_guest_that_people_stopped_may_be_away() -> None:
     assert away(600, moved)["verdict"] == "rejected"
 
 
-def test_a_time_of_its_own_takes_the_place_of_the_rto() -> None:
-    """The test knows that this takes longer, as the reset of a whole site does."""
-    assert away(600, claim("downtime", "vm:101", "at_most", 1200))["verdict"] == "accepted"
-    assert away(600, claim("downtime", "vm:102", "at_most", 1200))["verdict"] != "accepted"
+@pytest.mark.parametrize(
+    ("sid", "claimed", "late"), [("vm:101", 700, False), ("vm:102", 700, True), ("vm:101", -5, True)]
+)
+def test_a_time_of_its_own_takes_the_place_of_the_rto(sid: str, claimed: int, late: bool) -> None:
+    """The test knows that this takes longer, as the reset of a whole site does. It knows nothing of later outages."""
+    facts = gather(chained(run_with_outage(600, claim("downtime", sid, "at_most", 1200)))).tests[TEST]
+    facts.claimed_at = ns(claimed)
+    assert [breach.subject for breach in RULES["late_recoveries"](facts)] == ["vm:101"] * late
 
 
 def test_only_guests_under_ha_have_an_rto() -> None:
@@ -380,24 +399,15 @@ def test_a_bystander_must_not_be_restarted(sid: str, at: int) -> None:
     assert (breach.subject, breach.why) == (sid, "its process ended on pve2, though no fault was aimed at it")
 
 
-@pytest.mark.parametrize(
-    ("sid", "moments", "harmed"),
-    [
-        ("ct:107", (400, 520), False),
-        ("ct:107", (300, 520), True),
-        ("ct:103", (400, 520), True),
-        ("vm:107", (400, 520), True),
-    ],
-    ids=["own-shutdown", "soon-after-the-heal", "under-ha", "vm-without-evidence"],
-)
-def test_a_container_may_shut_itself_down(sid: str, moments: tuple[int, int], harmed: bool) -> None:
-    """It then stays off until the run restores the site."""
+@pytest.mark.parametrize("sid", ["ct:107", "ct:103", "vm:107"])
+@pytest.mark.parametrize("told", [True, False])
+def test_a_guest_may_shut_itself_down(sid: str, told: bool) -> None:
+    """If its node's journal tells that."""
     guests = {"vm:101": HOME, sid: BESIDE[sid.replace("ct", "vm")]}
-    run = changed(accepted_run(), "tasks", tasks=[task("vzstart", sid[3:], 515, 525)])
-    entries = [*changed(run, "scene", guests=guests), *runs(sid, "pve2", -20, *moments)]
-    facts = gather(chained(entries)).tests[TEST]
-    facts.faults[0].heal_at, facts.claimed_at = ns(200), ns(500)
-    assert [breach.subject for breach in RULES["harm_to_bystanders"](facts)] == [sid] * harmed
+    tasks = [task("vzstart", sid[3:], 515, 525), *[task("poweroff", sid[3:], 310, 405)] * told]
+    run = changed(accepted_run(), "tasks", tasks=tasks)
+    facts = gather(chained([*changed(run, "scene", guests=guests), *runs(sid, "pve2", -20, 400, 520)])).tests[TEST]
+    assert [breach.subject for breach in RULES["harm_to_bystanders"](facts)] == [sid] * (not told)
 
 
 @pytest.mark.parametrize(

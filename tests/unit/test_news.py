@@ -61,6 +61,7 @@ EARLY = {
     "hardware-errors": ("kernel", "mce: [Hardware Error]: Machine check events logged"),
     "pcie-errors": ("kernel", "pcieport 0000:00:1c.0: PCIe Bus Error: severity=Corrected, type=Physical Layer"),
     "corosync-late": ("corosync", "  [MAIN  ] Corosync main process was not scheduled (@1768) for 4012.3 ms"),
+    "mtu-wrong": ("corosync", "  [KNET  ] pmtud: possible MTU misconfiguration detected."),
     "messages-late": ("pmxcfs", "[status] notice: cpg_send_message retried 54 times"),
     "ceph-slow": (
         "ceph-osd",
@@ -314,8 +315,8 @@ def test_a_fault_explains_lines_until_its_recovery() -> None:
     (down,) = (replace(each, since=200.0, until=300.0) for each in expected(["link-down"]))
     flap = LINES["link-down"]
     for at, harm in (
-        (199.0, "when no fault explains it"),
-        (200.0, ""),
+        (198.5, "when no fault explains it"),
+        (199.5, ""),  # the node's clock may be a second off
         (300.0, ""),
         (301.0, "still after the recovery"),
     ):

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
+from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
 
 from pytest_pveha.clock import SECOND, Deadline, Instant, LiveClock
 from pytest_pveha.faults.site_as_found import _request
+from pytest_pveha.handles.cluster import RunningTask
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.snapshot import Snapshot
 
@@ -37,6 +39,20 @@ class Site:
 
     mono: int = 0
     asked: list[str] = field(default_factory=list)
+    system: str = "running"
+    tasks: tuple[RunningTask, ...] = ()
+    status: str = "stopped"
+
+    @property
+    def nodes(self) -> Any:
+        answer = SimpleNamespace(stdout=self.system.encode())
+        return {"pve1": SimpleNamespace(ssh=SimpleNamespace(run=lambda *_, **__: answer))}
+
+    def running_tasks(self, deadline: Deadline) -> tuple[RunningTask, ...]:
+        return self.tasks
+
+    def guest_status(self, sid: str, node: str, deadline: Deadline) -> str:
+        return self.status
 
     @property
     def clock(self) -> Any:
@@ -141,3 +157,17 @@ def test_a_guest_that_had_to_be_started_first_is_moved_alive() -> None:
         now = replace(FOUND, services={"vm:101": f"{state}@pve2"}, guests={**FOUND.guests, "vm:101": guest})
         _request(cast("Observer", Eyes(site)), FOUND, now, asked)
     assert site.asked == ["disabled vm:101", "start vm:101 pve2", "migrate vm:101 pve1"]
+
+
+@pytest.mark.parametrize(
+    "site", [Site(system="starting"), Site(tasks=(RunningTask("startall", "", "pve1"),)), Site(status="running")]
+)
+def test_a_node_that_has_booted_gets_time_to_start_its_guests(site: Site) -> None:
+    """Else the run would claim a repair that the node makes itself."""
+    now = replace(FOUND, guests={**FOUND.guests, "ct:102": "stopped@pve1"})
+    eyes, asked = Eyes(site), {}
+    _request(cast("Observer", eyes), FOUND, now, asked)
+    assert (site.asked, eyes.notes) == ([], [])
+    site.mono = 301 * SECOND
+    _request(cast("Observer", eyes), FOUND, now, asked)
+    assert site.asked == ["start ct:102 pve1"]

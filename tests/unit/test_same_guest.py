@@ -88,6 +88,28 @@ def test_a_restarted_guest_is_compared(answer: str | Exception, verdict: str) ->
     assert compare(observer(one), one, "n1", marks()).verdict == verdict
 
 
+def listing(*numbers: int) -> Guest:
+    """A guest whose page has a frame of six texts, and these articles."""
+    texts = [*(f"menu {number}" for number in range(6)), *(f"article {number}" for number in numbers)]
+    return guest("".join(f"<li>{text}</li>" for text in texts))
+
+
+def test_news_do_not_add_up() -> None:
+    """After some tests all articles are new, and they are most of the page."""
+    first = listing(*range(12))
+    before = read_marks(observer(first), [first])["vm:101"]
+    for oldest in (4, 8, 12, 30):
+        later = listing(*range(oldest, oldest + 12))
+        assert compare(observer(later), later, "n1", before).verdict == "yes"
+
+
+def test_a_frame_without_its_content_is_another_page() -> None:
+    """The shop came back with an empty database."""
+    full, empty = listing(*range(6)), listing()
+    answer = compare(observer(empty), empty, "n1", read_marks(observer(full), [full])["vm:101"])
+    assert answer.saw == f"{URL} shows another page, which has only 6 of its 12 texts"
+
+
 def test_what_was_not_observed_is_listed() -> None:
     """It changes no verdict."""
     one = guest(Unreachable("refused"))
@@ -98,9 +120,11 @@ def test_what_was_not_observed_is_listed() -> None:
 
 
 @cache
-def certificate(*names: str, subject: str = "shop", organisation: str = "Let's Encrypt", issuer: str = "R10") -> bytes:
+def certificate(
+    *names: str, subject: str = "shop", organisation: str = "Let's Encrypt", issuer: str = "R10", days_old: int = 0
+) -> bytes:
     """A certificate for these names, in DER. Each has a key of its own."""
-    key, now = ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC)
+    key, now = ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC) - timedelta(days=days_old)
     by = [x509.NameAttribute(NameOID.COMMON_NAME, issuer)]
     by += [x509.NameAttribute(NameOID.ORGANIZATION_NAME, organisation)] * bool(organisation)
     builder = (
@@ -127,10 +151,11 @@ OURS = ("shop.example", "www.shop.example")
         (certificate(*reversed(OURS), issuer="R11"), "yes"),  # renewed: another key, issued by the next intermediate
         (certificate("blog.example"), "no"),
         (certificate(*OURS, organisation="", issuer="snakeoil"), "no"),
+        (certificate(*OURS, days_old=91), "no"),
         (b"", "no"),
         (b"no certificate", "no"),
     ],
-    ids=["same", "renewed", "other names", "self-signed", "none", "unreadable"],
+    ids=["same", "renewed", "other names", "self-signed", "expired", "none", "unreadable"],
 )
 def test_a_restarted_server_has_its_certificate(now: bytes, verdict: str) -> None:
     """For the same names and from the same organisation. A restored or default server may show the right page."""

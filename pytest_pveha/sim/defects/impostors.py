@@ -99,7 +99,7 @@ def failing_disk_of_a_bystander(site: Site) -> None:
     "it doesn't connect again to its database, which was on the lost node",
     caught_by=_POWER_LOSS,
     verdict="inconclusive",
-    cause=r"audit same_guests could not tell: vm:106: \S+ shows another page; it kept running",
+    cause=r"audit same_guests could not tell: vm:106: \S+ shows another page, .*; it kept running",
     site="web pages",
     long=True,
 )

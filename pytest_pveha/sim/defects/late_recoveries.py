@@ -76,3 +76,20 @@ def one_guest_late_after_the_site_was_reset(site: Site) -> None:
         return seconds + 2 * FIVE_MINUTES if guest.vmid == 101 and site.last_node.life else seconds
 
     site.replace("boot_seconds", slower)
+
+
+@defect(
+    "a container that was moved home answers only after ten minutes",
+    "its service waits for a mount that the node which has just booted still lacks",
+    caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
+    verdict="rejected",
+    cause=r"late recoveries of ct:\d+ is 1, objective none: it did not answer for at least 6\d\d s",
+    site="containers",
+    long=True,
+)
+def container_late_at_home(site: Site) -> None:
+    def slower(seconds: float, guest: Guest, process: GuestProcess) -> float:
+        home = site.world.nodes[guest.spec.node]
+        return 2 * FIVE_MINUTES if home.life and guest.config_node == home.name else seconds
+
+    site.replace("boot_seconds", slower)

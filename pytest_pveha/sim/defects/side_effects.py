@@ -457,3 +457,19 @@ def container_killed_and_started(site: Site) -> None:
         site.world.guest_acts.run(guest, site.last_node)
 
     site.on("node_lost", lambda node: site.after(20, bounce))
+
+
+@defect(
+    "while a guest migrates home, a third node runs it as well",
+    "a monitoring script starts what it doesn't find where it was",
+    caught_by=POWER_LOSS,
+    verdict="rejected",
+    cause=r"runs on two nodes of vm:\d+ is 1, objective none: pve\d ran it while it migrated between pve1 and pve\d",
+    long=True,
+)
+def third_node_during_a_migration(site: Site) -> None:
+    def begins(error: str, guest: Guest, node: Node, target: Node) -> str:
+        _run_twice(site, guest, next(other for other in site.nodes if other not in (node, target)), 15.0)
+        return error
+
+    site.replace("migration_error", begins)

@@ -26,6 +26,11 @@ By = tuple[str, int]
 
 _CLEANUP = {"shutdown": "1 1", "stopped": "1 0", "killed": "0 0"}
 """Why a VM ended → what qmeventd tells ``qm cleanup``: whether that was in good order, and whether the guest asked."""
+_UNIT_ENDS = {
+    **dict.fromkeys(("shutdown", "stopped", "rebooted"), "Deactivated successfully."),
+    "killed": "Main process exited, code=killed, status=9/KILL",
+}
+"""Why a container ended → what systemd says of its unit, whose main process is lxc-start."""
 _MIB = 1 << 20
 _AGENT = 0.6
 """The part of the boot time after which the agent answers."""
@@ -307,8 +312,8 @@ class GuestActs:
             return
         self._canaries.ended(guest, process, clean=why in ("stopped", "shutdown"))
         self._storages.left(guest)
-        if why == "killed" and guest.kind == "ct":  # its lxc-start is the main process of pve-container@.service
-            text = f"pve-container@{guest.vmid}.service: Main process exited, code=killed, status=9/KILL"
+        if guest.kind == "ct" and why in _UNIT_ENDS:
+            text = f"pve-container@{guest.vmid}.service: {_UNIT_ENDS[why]}"
             self._world.log(self._world.nodes[node], "systemd", text, 1)
         if guest.kind == "vm" and why in _CLEANUP:
             command = f"/usr/bin/perl /usr/sbin/qm cleanup {guest.vmid} {_CLEANUP['shutdown' if obeyed else why]}"

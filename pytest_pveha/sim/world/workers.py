@@ -129,7 +129,7 @@ class Workers:
             self._start(task)
         elif task.state in ("request_stop", "stopped"):
             self._stop(task)
-        elif task.state == "migrate":
+        elif task.state == "migrate" and guest.kind == "vm":  # a container can't move alive (Resources/PVECT.pm)
             self._move(task)
         elif self._node.name in guest.processes:
             self._shut_down(task, lambda good: self._move(task) if good else self._ended(task, 1))

@@ -125,9 +125,9 @@ class World(Hosting):
 
     def guest_answering(self, vmid: int) -> bool:
         """Return whether the guest's application answers through its node's bridge."""
-        if not self.switches.carries("guest"):
+        guest = self.guests.get(vmid)  # somebody may have destroyed it
+        if guest is None or not self.switches.carries("guest"):
             return False
-        guest = self.guests[vmid]
         for name, process in guest.processes.items():  # no generator: this is asked after every event, of every guest
             node = self.nodes[name]
             if (
@@ -155,7 +155,8 @@ class World(Hosting):
 
     def guest_late(self, vmid: int) -> int:
         """Return how long the guest's application takes to answer, in ns."""
-        guest = self.guests[vmid]
+        if (guest := self.guests.get(vmid)) is None:
+            return 0
         return round(self.points.ask("answer_seconds", guest.spec.answer_seconds, guest) * SECOND)
 
     def quorate(self, node: Node) -> bool:

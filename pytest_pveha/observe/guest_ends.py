@@ -1,4 +1,4 @@
-"""The ends of VMs that the nodes' journals tell of. They show processes that lived between two process tables."""
+"""The ends of guests that the nodes' journals tell of. They show processes that lived between two process tables."""
 
 from __future__ import annotations
 
@@ -9,21 +9,25 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.observe.audits import Scene
 
-_CLEANUP = re.compile(r"Starting cleanup for (\d+)")
-"""Written whenever a QEMU has ended, for whatever reason (qemu-server, CLI/qm.pm, cleanup)."""
+_ENDS = {
+    "qmeventd": ("vm", re.compile(r"Starting cleanup for (\d+)")),
+    "systemd": ("ct", re.compile(r"pve-container@(\d+)\.service: (?:Deactivated successfully|Main process exited).*")),
+}
+"""Program → the line that it writes whenever a guest's process has ended (qemu-server, CLI/qm.pm, cleanup)."""
 
 LATE = 5 * SECOND
 """Nanoseconds that ``qm`` may need to start and write that line."""
 
 
-def note_vm_ends(scene: Scene) -> None:
+def note_guest_ends(scene: Scene) -> None:
     """Write each end. A journal that can't be read is left to the audit ``bad_news``."""
     observer = scene.observer
     now = observer.site.clock.now()
     for node in observer.site.nodes:
         with suppress(SiteError):
             for line in scene.journal(node):
-                if line.unit == "qmeventd" and (match := _CLEANUP.fullmatch(line.text)):
+                kind, words = _ENDS.get(line.unit, ("", None))
+                if words is not None and (match := words.fullmatch(line.text)):
                     at = now.mono + round(line.at * SECOND) - now.utc
-                    what = {"what": f"ended/vm:{match[1]}@{node.name}", "old": None, "new": "ended"}
+                    what = {"what": f"ended/{kind}:{match[1]}@{node.name}", "old": None, "new": "ended"}
                     observer.write("seen", {**what, "low": at - LATE, "high": at, "source": "journal"})
