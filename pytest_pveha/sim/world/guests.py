@@ -312,11 +312,13 @@ class GuestActs:
             return
         self._canaries.ended(guest, process, clean=why in ("stopped", "shutdown"))
         self._storages.left(guest)
-        if guest.kind == "ct" and why in _UNIT_ENDS:
-            text = f"pve-container@{guest.vmid}.service: {_UNIT_ENDS[why]}"
+        logged = not why.startswith("node dead")
+        if guest.kind == "ct" and logged:
+            text = f"pve-container@{guest.vmid}.service: {_UNIT_ENDS.get(why, _UNIT_ENDS['killed'])}"
             self._world.log(self._world.nodes[node], "systemd", text, 1)
-        if guest.kind == "vm" and why in _CLEANUP:
-            command = f"/usr/bin/perl /usr/sbin/qm cleanup {guest.vmid} {_CLEANUP['shutdown' if obeyed else why]}"
+        if guest.kind == "vm" and logged:
+            flags = _CLEANUP.get("shutdown" if obeyed else why, _CLEANUP["killed"])
+            command = f"/usr/bin/perl /usr/sbin/qm cleanup {guest.vmid} {flags}"
             text = f"Starting cleanup for {guest.vmid}"
             self._world.log(self._world.nodes[node], "qmeventd", text, process.pid + 1, command=command)
         self._world.truth("guest_process_stop", {"vmid": guest.vmid, "node": node, "pid": process.pid, "why": why})
