@@ -31,6 +31,8 @@ def unprovable(item: pytest.Item, inventory: Inventory) -> str | None:
     Such a test is reported as not proven: without the redundancy, the site doesn't survive what the test would break.
     """
     needs = {name: wanted for marker in item.iter_markers("needs") for name, wanted in marker.kwargs.items()}
+    if needs.get("losses") == 1 and (short := _short(inventory, 1)):
+        return f"{short}; add a quorum device (`pvecm qdevice setup`) or a node, also to the inventory"
     if not needs.get("second_link"):
         return None
     if (missing := _no_second_link(inventory)) is None and needs.get("switches") and not names_switches(inventory):
@@ -81,7 +83,7 @@ def _missing(item: pytest.Item, needs: dict[str, Any], inventory: Inventory) -> 
         inventory.model.replication is not None and inventory.model.replication.manual_failover
     ):
         return "the inventory has no replication with manual_failover"
-    if (losses := needs.get("losses")) is not None and (short := _short(inventory, losses)):
+    if (losses := needs.get("losses")) is not None and losses > 1 and (short := _short(inventory, losses)):
         return short
     if needs.get("even") and len(inventory.model.nodes) % 2:
         return f"it needs an even number of nodes, the inventory has {len(inventory.model.nodes)}"

@@ -241,6 +241,9 @@ class Fault(ABC):
     ends_feeding: ClassVar[bool] = False
     """Whether the victim no longer feeds its watchdog once the fault took effect."""
 
+    undone_at_once: ClassVar[bool] = False
+    """Whether one ``heal`` is enough on a healthy site. Then a further one counts as a repair."""
+
     def __init_subclass__(cls) -> None:
         if not hasattr(cls, "kind"):
             return

@@ -46,6 +46,7 @@ class PowerCut(Fault):
     takes = 360.0
     news = POWER_LOST
     bites_when_seen = True
+    undone_at_once = True
     ends_feeding = True
 
     node: str

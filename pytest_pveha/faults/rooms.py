@@ -58,6 +58,7 @@ class RoomPowerCut(Fault):
     news = POWER_LOST
     hits = "nodes"
     bites_when_seen = True
+    undone_at_once = True
 
     nodes: tuple[str, ...]
     by_hand: bool = False

@@ -23,6 +23,7 @@ from pytest_pveha.errors import (
 )
 from pytest_pveha.faults.dead_man import GRACE, Armed, Fired, Keeping
 from pytest_pveha.faults.fault import Danger, Fault, Reach, planned
+from pytest_pveha.faults.repairs import note_repair
 from pytest_pveha.faults.sentinel import Sentinel
 from pytest_pveha.observe.answer import cant_tell
 from pytest_pveha.observe.condition import Condition, wait_until
@@ -279,6 +280,8 @@ def heal(fault: Fault, name: str, observer: Observer, keeping: Keeping) -> list[
                 last = last or str(error)
                 if patience.expired() and observer.questions.over():
                     break
+                if fault.undone_at_once:
+                    note_repair(observer, f"the undo of {name} had no effect, so it was repeated")
                 continue
             observer.write("fault.healed", {"fault": name, "answer": "yes", "saw": met.saw})
             healed = clock.now().mono

@@ -234,13 +234,14 @@ class SelectedTests:
                 f"asked for; nothing was touched. Type -m destructive to break things, or -m readiness only to look"
             )
 
+    @property
+    def lacks_redundancy(self) -> bool:
+        """Whether selected tests are not proven for that reason. They get a verdict even if no other test is left."""
+        return bool(self._unprovable)
+
     def explain_empty(self, progress: Progress) -> None:
         """Print why no test is left to run: a run that ends with pytest's exit code 5 has no report."""
-        rows_by_reason = {
-            "not applicable": self._not_applicable,
-            "waived": self._waived,
-            "not proven": self._unprovable,
-        }
+        rows_by_reason = {"not applicable": self._not_applicable, "waived": self._waived}
         for word, rows in rows_by_reason.items():
             for row in rows:
                 progress.line(f"{word}: {row['id']}: {row['reason']}")

@@ -91,9 +91,10 @@ class Session:
             self._tell_plan(session, tests, Preview(self._config, self._inventory))
             session.items.clear()  # another plugin may have a test loop of its own
             return (yield)
-        if not tests and not not_collected and not option.collectonly:
+        to_judge = bool(tests) or self._selected.lacks_redundancy
+        if not to_judge and not not_collected and not option.collectonly:
             self._selected.explain_empty(self._progress)
-        if tests and not not_collected and self._inventory is not None and self._papers is not None:
+        if to_judge and not not_collected and self._inventory is not None and self._papers is not None:
             self._selected.refuse_unasked(tests)
             self._open(session, tests, self._inventory, self._papers)
         return (yield)

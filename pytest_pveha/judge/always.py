@@ -359,7 +359,11 @@ def _costly(test: TestFacts, sid: str) -> list[int]:
         for fault in test.faults
         if fault.before is not None
         and not fault.trial
-        and (nodes.intersection(fault.down) or not touches((fault.before, fault.heal_at or NEVER), moves))
+        and (
+            nodes.intersection(fault.down)
+            or fault.proves == "guest-killed"
+            or not touches((fault.before, fault.heal_at or NEVER), moves)
+        )
     ]
 
 

@@ -35,6 +35,9 @@ STOPPING: Final = rf"(qm|vz)(stop|shutdown)|{MIGRATING}|{BY_PEOPLE}"
 STARTING: Final = r"vz(start|migrate|restore)"
 """Types of tasks that start a container. If it reboots from inside, systemd starts it without any."""
 
+NOTICED: Final = 5 * SECOND
+"""An outage of this length (ns) is an interruption by itself. The suites allow less where nothing is to happen."""
+
 OFTEN: Final = 3
 """So many outages of a second or more count as one, however short they are. Lost packets are shorter."""
 
@@ -189,8 +192,8 @@ def silences(test: TestFacts, probe: str) -> list[Spell]:
 def interruptions(test: TestFacts, sid: str) -> Iterator[list[Interruption]]:
     """Yield, for each probe of the guest, its outages that began after the first fault and that nobody asked for.
 
-    Outages of less than ten seconds are one interruption together if there are three, or if they add up to ten seconds.
-    A live migration explains only such short ones.
+    Outages of less than five seconds are one interruption together if there are three, or if they add up to ten
+    seconds. A live migration explains only outages of less than ten seconds.
     """
     first = min((fault.before for fault in test.faults if fault.before is not None), default=NEVER)
     wanted, live = asked_for(test, sid), live_migrations(test, sid)
@@ -206,9 +209,14 @@ def interruptions(test: TestFacts, sid: str) -> Iterator[list[Interruption]]:
         away = [spell for spell in away if not explained(spell) and _length(spell.surely) >= least]
         if any(streak.saw == "no answer" for streak in test.sampled(probe)) and kind == "tcp":
             kind = "tcp: silent, or too slow to count"
-        long = [spell.surely for spell in away if _length(spell.surely) >= LASTING]
+        unbroken = [
+            (one.start_high, one.end_low)
+            for one in outages(test.sampled(probe), test.limit(probe))
+            if one.low >= NOTICED
+        ]
+        long = [spell.surely for spell in away if _length(spell.surely) >= LASTING or touches(spell.surely, unbroken)]
         found = [Interruption(span, f"for at least {seconds_down(_length(span)):.0f} s ({kind})") for span in long]
-        brief = [spell.surely for spell in away if _length(spell.surely) < LASTING]
+        brief = [spell.surely for spell in away if spell.surely not in long]
         short = [
             outage
             for outage in outages(test.sampled(probe), test.limit(probe))

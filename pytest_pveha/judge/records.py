@@ -305,6 +305,13 @@ class TestFacts:
         injected = [fault for fault in meant if fault.before is not None or fault.effect == "yes"]
         return next(iter(injected or meant or self.faults), None)
 
+    def tried_since(self) -> int | None:
+        """Return when that fault's trial began (mono ns) if the fault takes nothing down: it may do no more harm."""
+        fault = self.fault()
+        if fault is None or fault.down:
+            return None
+        return next((trial.before for trial in self.faults if trial.fault == f"{fault.fault}-trial"), None)
+
 
 @dataclass(slots=True)
 class Facts:

@@ -240,9 +240,9 @@ HEADLINES = {
             "storage-silent", "a storage's server did not answer", ("kernel",),
             r"^nfs: server \S+ not responding|connection\S+ ping timeout of \d+ secs", early=True, warns=UNPLANNED,
         ),
-        Headline(  # Linux 6.1, drivers/net/ethernet/intel/e1000e/netdev.c, net/sched/sch_generic.c
+        Headline(  # Linux 6.1, drivers/net/ethernet/intel (e1000e, i40e), net/sched/sch_generic.c
             "card-hangs", "a network card hung", ("kernel",),
-            r"Detected Hardware Unit Hang|NETDEV WATCHDOG: .*transmit queue \d+ timed out",
+            r"Detected Hardware Unit Hang|NETDEV WATCHDOG: .*transmit queue \d+ timed out|tx_timeout recovery level",
         ),
         Headline(  # Linux 6.1, drivers/net/ethernet/intel (all drivers), drivers/net/bonding/bond_main.c
             "card-flaps", "a network card lost its link, and not only once", ("kernel",),
@@ -262,6 +262,10 @@ HEADLINES = {
         Headline(  # kronosnet, libknet/threads_pmtud.c
             "mtu-wrong", "large packets of a corosync link didn't arrive", ("corosync",),
             r"possible MTU misconfiguration detected", early=True, warns=UNPLANNED,
+        ),
+        Headline(  # corosync-qdevice, qdevices/qdevice-net-echo-request-timer.c
+            "qdevice-silent", "the quorum device did not answer", ("corosync-qdevice",),
+            r"Server didn't send echo reply message on time", early=True, warns=UNPLANNED,
         ),
         Headline(  # pve-cluster 9.1, pmxcfs/dfsm.c; some come with each new membership
             "messages-late", "the cluster file system could not send for seconds", ("pmxcfs",),

@@ -164,7 +164,7 @@ def compare(observer: Observer, guest: Guest, node: str, before: Marks) -> Answe
     if before.name is not None:
         name, ahead = _inside(observer, guest, node)
         if name is None:
-            silent.append("its agent doesn't answer")
+            silent.append("its agent answered before the fault, and doesn't now")
         elif name != before.name:
             wrong.append(f"its host name is {name}, not {before.name}")
         if before.clock and ahead is not None and abs(ahead) > CLOCK:

@@ -61,3 +61,11 @@ def test_a_single_network_card_or_an_unknown_switch_is_not_proven() -> None:
         assert reasons[name]["verdict"] == "not proven", outcome.output
         assert words in reasons[name]["reason"]
     assert outcome.exit_code == 6
+
+
+def test_missing_redundancy_gets_a_verdict_without_any_other_test() -> None:
+    """Nothing is broken, and the evidence says what the site lacks."""
+    outcome = played(links=1)
+    assert (outcome.exit_code, outcome.verdict["verdict"]) == (6, "not proven"), outcome.output
+    assert "corosync has one link" in outcome.test("0")["reason"]
+    assert not [line for line in outcome.journal if line.kind.startswith("fault.")]

@@ -143,6 +143,8 @@ def test_a_fault_that_moves_a_guest_accounts_for_no_crash() -> None:
         facts = gather(chained([*run, *moved, *runs("vm:101", "pve2", *moments)])).tests[TEST]
         facts.faults[0].heal_at = ns(400)
         assert [breach.subject for breach in RULES["relapses"](facts)] == breaches
+    facts.faults[0].proves = "guest-killed"
+    assert not list(RULES["relapses"](facts)), "a kill explains one start, also if HA moves the guest for it"
 
 
 def test_a_guest_moves_away_and_home() -> None:
@@ -183,9 +185,9 @@ def test_a_relocated_container_starts_after_its_move() -> None:
     assert result_of("relapses", *moved, once, *again)[0] == "rejected"
 
 
-@pytest.mark.parametrize(("seconds", "verdict"), [(5, "accepted"), (40, "rejected")])
+@pytest.mark.parametrize(("seconds", "verdict"), [(4, "accepted"), (8, "rejected"), (40, "rejected")])
 def test_a_second_outage_is_a_relapse(seconds: int, verdict: str) -> None:
-    """If it lasts for ten seconds: a lost packet is none."""
+    """If it lasts for five seconds: a lost packet is none."""
     entries = [
         entry for entry in accepted_run() if entry.data.get("first") != samples("", "good", 147.1, 0).data["first"]
     ]

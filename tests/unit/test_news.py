@@ -62,6 +62,7 @@ EARLY = {
     "pcie-errors": ("kernel", "pcieport 0000:00:1c.0: PCIe Bus Error: severity=Corrected, type=Physical Layer"),
     "corosync-late": ("corosync", "  [MAIN  ] Corosync main process was not scheduled (@1768) for 4012.3 ms"),
     "mtu-wrong": ("corosync", "  [KNET  ] pmtud: possible MTU misconfiguration detected."),
+    "qdevice-silent": ("corosync-qdevice", "Server didn't send echo reply message on time"),
     "messages-late": ("pmxcfs", "[status] notice: cpg_send_message retried 54 times"),
     "ceph-slow": (
         "ceph-osd",

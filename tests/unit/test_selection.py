@@ -85,3 +85,10 @@ def test_unknown_switches_are_no_redundancy() -> None:
         assert (not_applicable(needs, site) is not None) == missing
         assert ("the inventory names no switch" in (unprovable(needs, site) or "")) == unproven
         assert not_applicable(item(switches=True), site) is not None  # in a user's suite it stays a matter of scope
+
+
+def test_two_nodes_without_a_quorum_device_lack_redundancy() -> None:
+    """That a site survives the loss of one node is then not proven, rather than not applicable."""
+    assert not_applicable(item(losses=1), inventory(2, None)) is None
+    assert "add a quorum device" in (unprovable(item(losses=1), inventory(2, None)) or "")
+    assert unprovable(item(losses=1), inventory(2, "ffsplit")) is None

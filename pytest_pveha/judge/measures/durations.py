@@ -178,7 +178,7 @@ def judge_downtime(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
     """
     del params
     fault = test.fault()
-    begin = None if fault is None else fault.before
+    begin = None if fault is None else test.tried_since() or fault.before
     low = high = 0
     spans: list[tuple[int, int]] = []
     worst_gap = 0

@@ -473,3 +473,23 @@ def third_node_during_a_migration(site: Site) -> None:
         return error
 
     site.replace("migration_error", begins)
+
+
+@defect(
+    "the first time that two nodes can't reach each other, a guest is silent for twelve seconds",
+    "its firewall's state is synchronised between these nodes, and it waits for a timeout once",
+    caught_by="suites/quorum/test_pair_cut.py::test_short_cut_between_two_nodes",
+    verdict="rejected",
+    cause=r"downtime of vm:106 is 1\d",
+    long=True,
+)
+def silent_in_the_trial_of_a_cut(site: Site) -> None:
+    cut: list[float] = []
+
+    def reached(there: bool, guest: Guest, node: Node) -> bool:
+        if not cut and not all(map(site.world.quorate, site.nodes)) and guest.answering:
+            cut.append(site.now)
+        return there and not (guest.vmid == 106 and cut and site.now < cut[0] + 12)
+
+    site.on("started", lambda: site.replace("guest_reachable", reached))
+    site.every(1.0, lambda: None)

@@ -184,6 +184,8 @@ class Daemons:
     def _kill(self, node: Node, name: str) -> None:
         node.halted.discard(name)
         self._down(node, name, failed=True)
+        if self._ceph(name) is None:
+            self._world.log(node, "systemd", f"{name}.service: Failed with result 'signal'.", 1)
         if (ha := _ha(node, name)) is not None:
             ha.kill()
         elif name == "watchdog-mux":

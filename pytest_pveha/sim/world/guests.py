@@ -339,6 +339,7 @@ class GuestActs:
             if waiting:
                 self.start(waiting.pop(0), node, "root@pam", step, by)
             else:
+                node.starting = False
                 self._end(node, task, "OK", by)
 
         self._say(node, by, f"<root@pam> starting task {task.upid}")

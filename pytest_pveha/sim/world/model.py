@@ -247,6 +247,8 @@ class Node:
     cfs_joined: bool = False
     frozen: Store | None = None
     """The cluster file system as the node last saw it with quorum; None while it has quorum."""
+    starting: bool = False
+    """Whether its boot has not started the guests yet."""
     crm: Daemon | None = None
     lrm: Daemon | None = None
     shutdown: Shutdown | None = None

@@ -218,7 +218,7 @@ class Power:
         for name in self.units:
             if name not in _LATER and name != "pve-cluster" and world.systemd.starts_at_boot(node, name):
                 self._world.up(node, name)
-        node.running = True
+        node.running = node.starting = True
         world.bonds.boot(node)
         world.storages.follow()
         world.truth("booted", {"node": node.name, "boot_id": node.boot_id})

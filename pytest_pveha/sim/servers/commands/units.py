@@ -186,6 +186,8 @@ def _is_active(facts: Facts, names: list[str]) -> Result:
 def _is_system_running(facts: Facts) -> Result:
     if facts.node.going_down is not None:
         return Result(1, "stopping\n")
+    if facts.node.starting:
+        return Result(1, "starting\n")
     names = [*facts.node.units, *(unit.name for unit in facts.world.systemd.units(facts.node))]
     failed = any(_shown(facts, name).active == "failed" for name in names)
     return Result(1, "degraded\n") if failed else Result(out="running\n")
