@@ -53,7 +53,7 @@ def unprobed_bystander_keeps_rebooting(site: Site) -> None:
     "its file system needs a check, and waits for somebody to type yes",
     caught_by="suites/quorum/test_quorum_loss.py::test_long_loss_of_quorum_resets_the_site",
     verdict="inconclusive",
-    cause=r"audit same_guests could not tell: vm:107: its agent doesn't answer",
+    cause=r"audit same_guests could not tell: vm:107: its agent answered before the fault, and doesn't now",
     long=True,
 )
 def unnamed_guest_never_boots(site: Site) -> None:

@@ -173,7 +173,7 @@ def recovered_page_fails_again(site: Site) -> None:
     "two switch ports take turns in claiming its address",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    cause=AGAIN.format(r"vm:\d+", r"after its recovery it did not answer again, \d times"),
+    cause=AGAIN.format(r"vm:\d+", r"after its recovery it did not answer again, for at least \d s"),
     long=True,
 )
 def recovered_guest_flaps(site: Site) -> None:
