@@ -424,8 +424,10 @@ def answering() -> Iterator[None]:
     with subprocess.Popen(words, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
         assert process.stdout.readline() == "ready\n"
-        yield
-        process.kill()
+        try:
+            yield
+        finally:
+            process.kill()
 
 
 def run(count: int, seconds: float, seed: int, beside: Sequence[str]) -> Outcome:
