@@ -190,8 +190,9 @@ class Sampler:
                 ]
             self._send(probes, due)
             end = due + period * 9 // 10  # the rest is for writing it down
-            for until in (*range(due + self._fast, end, self._fast), end):
-                if (soon := min(period, self._period)) < period:  # a silent probe doesn't hold up a faster pace
+            for listened, until in enumerate((*range(due + self._fast, end, self._fast), end)):
+                # a silent probe doesn't hold up a faster pace, but no question is given up unheard
+                if (soon := min(period, self._period)) < period and listened:
                     break
                 self._listen(due, until)
             self._settle(self._clock.now().mono + soon)
