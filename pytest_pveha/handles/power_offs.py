@@ -28,7 +28,7 @@ _AFTER_KILL = 90
 
 
 def power_offs(node: Node, since: float, deadline: Deadline) -> list[tuple[str, int]]:
-    """Return the guest's number and the moment of each power-off since then. Moments are epoch seconds of the node.
+    """Return the VMID and the time of each power-off since then, in epoch seconds of the node's clock.
 
     Raises:
         SiteError: the node doesn't answer.

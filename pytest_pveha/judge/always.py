@@ -307,7 +307,7 @@ def _lives_at_once(test: TestFacts, sid: str) -> int:
 
 
 def _unseen_twins(test: TestFacts, sid: str, stays: Mapping[str, list[Span]], moves: list[Span]) -> Iterator[Breach]:
-    """Yield a breach for each process that ended unseen while the guest surely ran elsewhere, and was not moved."""
+    """Yield a breach for each second process of the guest that only a node's journal shows, outside any move."""
     for end in history.unseen_ends(test, sid):
         here = history.node_of(end)
         others = [node for node, spans in stays.items() if any(a <= end.low and end.high <= b for a, b in spans)]

@@ -306,7 +306,7 @@ class TestFacts:
         return next(iter(injected or meant or self.faults), None)
 
     def tried_since(self) -> int | None:
-        """Return when that fault's trial began (mono ns) if the fault takes nothing down: it may do no more harm."""
+        """Return when the main fault's trial began (mono ns); None without a trial, or if it takes anything down."""
         fault = self.fault()
         if fault is None or fault.down:
             return None

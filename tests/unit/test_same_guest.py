@@ -95,7 +95,7 @@ def listing(*numbers: int) -> Guest:
 
 
 def test_news_do_not_add_up() -> None:
-    """After some tests all articles are new, and they are most of the page."""
+    """A page whose articles are replaced a few at a time stays the same page."""
     first = listing(*range(12))
     before = read_marks(observer(first), [first])["vm:101"]
     for oldest in (4, 8, 12, 30):
