@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from ipaddress import ip_address
 from typing import Any
 
@@ -315,6 +315,9 @@ class LinkLoss(Fault):
     @property
     def reach(self) -> Reach:
         return Reach(frozenset(), costs_membership=False)
+
+    def causes(self) -> News:
+        return replace(self.news, link=self.link)
 
     def preflight(self, observer: Observer) -> None:
         for name, address in self.addresses:

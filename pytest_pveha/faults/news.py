@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 
 from pytest_pveha.observe.news import Expected, expected
 
-NODE_LOST = ("member-lost", "token-late", "link-down")
-LINK_LOST = ("token-late", "link-down", "retransmits")
+_LINK_DOWN = "link-down"
+NODE_LOST = ("member-lost", "token-late", _LINK_DOWN)
+LINK_LOST = ("token-late", _LINK_DOWN, "retransmits")
 """Until corosync gives up a link, it requests again what was lost there: 59 lines in 20 ms on PVE 9.2. The loss of a
 node causes no such lines, because corosync's ring then pauses."""
 FENCED = ("fenced", "fence-lock-lost")
@@ -38,24 +39,43 @@ class News:
     most: int = 300
     """How often a node may write the same line because of it, as far as the line's first number. Of 31 nodes with two
     links, a node that is cut off loses 62 links, and a link that is lost costs 59 retransmits (see ``LINK_LOST``)."""
+    any_nodes: bool = False
+    """Whether links between any two nodes may go down, as with a switch. Else only those of its victims may."""
+    link: int | None = None
+    """The number of the only corosync link that may go down; None: any."""
 
-    def made_on(self, victims: Iterable[str], *, majority: bool, changes: float = 0.0) -> list[Expected]:
+    def made_on(
+        self, victims: Iterable[str], *, majority: bool, changes: float = 0.0, ids: Mapping[str, int] | None = None
+    ) -> list[Expected]:
         """Return the expected lines for these victims.
 
         Args:
             majority: whether the other nodes are a majority. If not, they count as victims, too.
             changes: seconds that the change of the membership takes; 0 if there is none.
+            ids: the nodes' corosync ids. Without them, a link to any node may go down.
         """
         whom = tuple(victims) if majority else ()
         undecided = _UNDECIDED if self.on_victims and not majority else ()
         news = [
             *expected(undecided),
             *expected(self.on_victims, whom),
-            *expected(self.anywhere),
+            *expected(name for name in self.anywhere if name != _LINK_DOWN),
+            *(self._links(whom, ids or {}) if _LINK_DOWN in self.anywhere else []),
             *expected(self.about_victims, about=whom),
             *([Expected("slow-round", within=changes + ROUND)] if changes > SLOW else []),
         ]
         return [replace(line, most=self.most) for line in news]
+
+    def _links(self, victims: tuple[str, ...], ids: Mapping[str, int]) -> list[Expected]:
+        """Return the expected lines about links: those of the victims, and those of others that name a victim."""
+        link = rf"link: {r'[0-9]+' if self.link is None else self.link} is down"
+        if self.any_nodes or not victims or not all(map(ids.get, victims)):
+            return [Expected(_LINK_DOWN, saying=link)]
+        hosts = "|".join(str(ids[name]) for name in victims)
+        return [
+            Expected(_LINK_DOWN, frozenset(victims), saying=link),
+            Expected(_LINK_DOWN, saying=rf"host: (?:{hosts}) {link}"),
+        ]
 
 
 POWER_LOST = News(on_victims=BOOTS, anywhere=NODE_LOST, about_victims=FENCED)

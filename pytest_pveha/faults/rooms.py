@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from ipaddress import ip_address, ip_network
 from typing import Literal
@@ -158,7 +158,7 @@ class FeedCut(Fault):
     danger = Danger.POWER
     undo = "switch the nodes' outlets on at the PDU, then each node itself if it stays off"
     takes = 540.0
-    news = News(on_victims=BOOTS, anywhere=("member-lost", *LINK_LOST), about_victims=FENCED)
+    news = News(on_victims=BOOTS, anywhere=("member-lost", *LINK_LOST), about_victims=FENCED, any_nodes=True)
     hits = "nodes"
     bites_when_seen = True
 
@@ -277,7 +277,7 @@ class RoomCut(Fault):
     danger = Danger.NETWORK
     undo = Partition.undo
     takes = 420.0
-    news = ISOLATED
+    news = replace(ISOLATED, any_nodes=True)
     may_reset = True
     hits = "cut_off"
 
@@ -400,7 +400,7 @@ class SwitchLoss(Fault):
     danger = Danger.NETWORK
     undo = Partition.undo
     takes = 180.0
-    news = News(anywhere=LINK_LOST)
+    news = News(anywhere=LINK_LOST, any_nodes=True)
     hits = "switch"
 
     tag: str

@@ -41,7 +41,7 @@ class SwitchPulled(Fault):
         "operator takes a switch off any more, whatever a terminal says"
     )
     takes = 390.0
-    news = News(anywhere=LINK_LOST)
+    news = News(anywhere=LINK_LOST, any_nodes=True)
     hits = "switch"
     bites_when_seen = True
 

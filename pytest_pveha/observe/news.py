@@ -308,6 +308,8 @@ class Expected:
     """Between which moments (epoch s of our clock) its lines may be written."""
     most: float = inf
     """How often a node may write the same line, as far as its first number."""
+    saying: str = ""
+    """A regular expression that its lines must contain."""
 
     def covers(self, headline: Headline, node: str, line: JournalLine, named: frozenset[str]) -> bool:
         """Whether that line of that kind was expected on that node.
@@ -317,6 +319,8 @@ class Expected:
                 a guest that waits for a fence, follows from those lines.
         """
         if self.headline != headline.name or (self.nodes and node not in self.nodes):
+            return False
+        if not re.search(self.saying, line.text):
             return False
         if self.within is not None and (headline.seconds(line) or 0.0) > self.within:
             return False

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import CantTell, HarmSeen, NotMet, WrongMachine
+from pytest_pveha.errors import CantTell, HarmSeen, NotMet, SiteError, WrongMachine
 from pytest_pveha.faults.dead_man import GRACE, Keeping
 from pytest_pveha.faults.fault import Fault, Reach
 from pytest_pveha.faults.interlock import SiteSurvey
@@ -77,6 +77,7 @@ class Injection:
         self._announce = announce
         self._before_heal = before_heal
         self._count = 0
+        self._ids: dict[str, int] = {}
         self.victims: set[str] = set()
         """Nodes that were meant to die."""
         self.journals = Journals(observer)
@@ -121,7 +122,7 @@ class Injection:
         ring = corosync.Ring.of(survey.totem, device=bool(survey.device_votes))
         self.victims.update(victims if dies else ())
         changes = ring.settles if fault.reach.costs_membership else 0.0
-        news = fault.causes().made_on(victims, majority=majority, changes=changes)
+        news = fault.causes().made_on(victims, majority=majority, changes=changes, ids=self._node_ids())
         self._watch.for_every_rule()
         may_reset = fault.may_reset or bool(fault.reach.nodes) or fault.reach.site_wide
         with self._watch.closely(victims), self.explained.by_fault(news, may_reset=may_reset):
@@ -140,6 +141,14 @@ class Injection:
                 self.victims.update(hit.nodes)
                 self.explained.add(fault.news.made_on(hit.nodes, majority=majority, changes=ring.settles))
                 raise
+
+    def _node_ids(self) -> dict[str, int]:
+        """Return the numbers by which corosync's lines name the nodes; none if they can't be read."""
+        site = self._observer.site
+        if not self._ids:
+            with suppress(SiteError):
+                self._ids = site.cluster.node_ids(site.clock.deadline(READ))
+        return self._ids
 
     def _try_first(self, make: Callable[[str], Fault], name: str, *, unattended: bool) -> None:
         """Make the cut for a moment. Return if quorum and storage did what was predicted, and all is whole again.

@@ -337,6 +337,26 @@ def test_a_fault_explains_a_number_of_lines(text: str) -> None:
     assert unexpected("n2", lines[:62], declared) == []
 
 
+@pytest.mark.parametrize(
+    ("link", "node", "text", "explained"),
+    [
+        (None, "n2", "host: 1 link: 0", True),
+        (None, "n1", "host: 3 link: 1", True),
+        (None, "n2", "host: 3 link: 0", False),
+        (None, "n2", "host: 11 link: 0", False),
+        (1, "n2", "host: 1 link: 1", True),
+        (1, "n2", "host: 1 link: 0", False),
+        (1, "n1", "host: 2 link: 0", False),
+    ],
+)
+def test_a_fault_explains_only_the_links_that_it_takes(link: int | None, node: str, text: str, explained: bool) -> None:
+    """Those are the links of its victim, and only that one if it cuts a single link. A switch explains every link."""
+    ids, lines = {"n1": 1, "n2": 2, "n3": 3}, [line("corosync", f"  [KNET  ] link: {text} is down")]
+    declared = replace(MAKES["link-loss"], link=link).made_on(["n1"], majority=True, ids=ids)
+    assert (unexpected(node, lines, declared) == []) is explained
+    assert unexpected(node, lines, MAKES["switch-pulled"].made_on(["n1"], majority=True, ids=ids)) == []
+
+
 def test_the_number_of_guests_is_not_limited() -> None:
     """Each guest of a fenced node has its own line."""
     lines = [

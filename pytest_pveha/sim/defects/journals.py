@@ -16,6 +16,10 @@ if TYPE_CHECKING:
 _POWER_LOSS = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]"
 
 
+def _link_down(to: Node, link: int = 0) -> str:
+    return f"  [KNET  ] link: host: {to.nodeid} link: {link} is down"
+
+
 @defect(
     "every node keeps its journal in memory only, so a node that loses power has none of its lines from before",
     "/var/log/journal was removed to spare the system disk, or Storage=volatile is set",
@@ -89,18 +93,18 @@ def journal_drops_lines(site: Site) -> None:
 
 
 @defect(
-    "after a lost node is back, a corosync link between the others goes down every forty seconds",
+    "after a lost node is back, a corosync link to it goes down every forty seconds",
     "a cable was touched when the node was repaired",
     caught_by=_POWER_LOSS,
     verdict="rejected",
     cause=r"audit bad_news found harm: pve\d: a corosync link went down, still after the recovery",
 )
 def link_flaps_after_recovery(site: Site) -> None:
-    def flap(node: Node) -> None:
-        site.log(node, "corosync", "  [KNET  ] link: host: 2 link: 0 is down")
-        site.after(40.0, partial(flap, node), on=node)
+    def flap(node: Node, to: Node) -> None:
+        site.log(node, "corosync", _link_down(to))
+        site.after(40.0, partial(flap, node, to), on=node)
 
-    site.on("node_joined", lambda node: site.after(100.0, partial(flap, site.after_node(node))))
+    site.on("node_joined", lambda node: site.after(100.0, partial(flap, site.after_node(node), node)))
 
 
 @defect(
@@ -120,19 +124,53 @@ def returned_node_loses_quorum(site: Site) -> None:
 
 
 @defect(
-    "when a node is lost, a corosync link of another one goes up and down a thousand times within a minute",
+    "when a node is lost, a corosync link to it goes up and down a thousand times within a minute",
     "a switch recalculates its spanning tree, and blocks the port in between",
     caught_by=_POWER_LOSS,
     verdict="rejected",
     cause=r"audit bad_news found harm: pve\d: a corosync link went down, more often than the fault explains",
 )
 def link_flaps_a_thousand_times(site: Site) -> None:
-    def lost(nodes: list[Node]) -> None:
+    def lost(victim: Node) -> None:
+        node = site.after_node(victim)
         for number in range(1000):
-            text = "  [KNET  ] link: host: 2 link: 0 is down"
-            site.after(number * 0.06, partial(site.log, nodes[0], "corosync", text), on=nodes[0])
+            site.after(number * 0.06, partial(site.log, node, "corosync", _link_down(victim)), on=node)
 
-    site.on("members_lost", lost)
+    site.on("power_lost", lost)
+
+
+@defect(
+    "when a node is lost, a corosync link between two others goes down for a moment",
+    "a switch recalculates its spanning tree, and blocks more than the port of the lost node",
+    caught_by=_POWER_LOSS,
+    verdict="rejected",
+    cause=r"audit bad_news found harm: pve\d: a corosync link went down: corosync: .* link: host: \d link: 0 is down",
+    long=True,
+)
+def link_between_others_flaps(site: Site) -> None:
+    def lost(victim: Node) -> None:
+        node = site.after_node(victim)
+        site.after(5.0, partial(site.log, node, "corosync", _link_down(site.after_node(node))), on=node)
+
+    site.on("power_lost", lost)
+
+
+@defect(
+    "when corosync's link 0 is lost, link 1 goes down for a moment, too",
+    "link 1 shares its cable with a backup, and is overloaded once it carries the cluster",
+    caught_by="suites/quorum/test_link_loss.py::test_loss_of_a_link_everywhere[0]",
+    verdict="rejected",
+    cause=r"audit bad_news found harm: pve\d: a corosync link went down: corosync: .* link: host: \d link: 1 is down",
+    site="two links",
+    long=True,
+)
+def other_link_flaps(site: Site) -> None:
+    def look() -> None:
+        node, other = site.nodes[:2]
+        if not site.world.network.link_up(node, other, 0):
+            site.log(node, "corosync", _link_down(other, link=1))
+
+    site.every(60.0, look)
 
 
 @defect(
