@@ -7,16 +7,16 @@ nothing); pve-http-server, AnyEvent.pm, log_request, for the access log; fstab(5
 
 from __future__ import annotations
 
-import hashlib
 import json
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.handles.digests import digested
 from pytest_pveha.handles.leftovers import TAG
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote
@@ -134,7 +134,7 @@ def _state(answers: Answers, *, proxmox: bool) -> dict[str, str]:
     there = {mount.target: READ_ONLY if "ro" in mount.options else MOUNTED for mount in mounted}
     return {
         COROSYNC: conf,
-        **_digested({path: _meaning(answers.of(reading)) for path, reading in _TEXTS.items()}),
+        **digested({path: _meaning(answers.of(reading)) for path, reading in _TEXTS.items()}),
         **{target: there[target] for target in _wanted(answers.of(_FSTAB)) if target in there},
         **{
             f"{mount.target}{OPTIONS}": ", ".join(sorted(_RISKY.intersection(mount.options))) or USUAL
@@ -177,16 +177,12 @@ def digests(text: str) -> dict[str, dict[str, str]]:
     found: dict[str, dict[str, str]] = {}
     for name, lines in sorted(contents.items()):
         if guest := _GUEST.fullmatch(name):
-            found[f"{'ct' if guest[1] == 'lxc' else 'vm'}:{guest[2]}"] = _digested(_of_guest(lines))
+            found[f"{'ct' if guest[1] == 'lxc' else 'vm'}:{guest[2]}"] = digested(_of_guest(lines))
         elif name.endswith(".cfg") and name not in _PEOPLE:
-            found[name] = _digested(_blocks(lines))
+            found[name] = digested(_blocks(lines), name)
         elif name not in _PEOPLE:
-            found[name] = _digested({"": "\n".join(lines)})
+            found[name] = digested({"": "\n".join(lines)}, name)
     return found
-
-
-def _digested(values: Mapping[str, str]) -> dict[str, str]:
-    return {key: hashlib.sha256(value.encode()).hexdigest()[:8] for key, value in sorted(values.items())}
 
 
 def _of_guest(lines: Iterable[str]) -> dict[str, str]:

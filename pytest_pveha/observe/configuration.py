@@ -16,6 +16,7 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles import configuration
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.configuration import DISK, ENABLED, NODE_FILES, OPTIONS, RUNS, SAME, USUAL
+from pytest_pveha.handles.digests import difference, showing
 from pytest_pveha.observe.ceph_map import ASK, told_by
 from pytest_pveha.observe.observer import READ, Observer
 
@@ -92,13 +93,14 @@ class Change:
 
     @property
     def in_words(self) -> str:
-        """What has changed. Values of files are digests, so they are left out."""
+        """What has changed, with the values that may be shown."""
         if self.before in (ENABLED, RUNS) and self.is_loss:
             return f"{self.part}: {self.item} is no longer {'enabled' if self.after is None else 'running'}"
         if not self.is_of_file:
             return f"{self.part}: {self.item}: {self.before or 'none'} → {self.after or 'none'}"
         how = "is new" if self.before is None else "is gone" if self.after is None else "differs"
-        return f"{self.part}: {self.item or 'the file'} {how}"
+        values = difference(self.before, self.after)
+        return f"{self.part}: {self.item or 'the file'} {how}" + (f" ({values})" if values else "")
 
 
 def read(observer: Observer, names: Iterable[str]) -> dict[str, dict[str, str]]:
@@ -122,7 +124,7 @@ def read(observer: Observer, names: Iterable[str]) -> dict[str, dict[str, str]]:
     if site.cluster.proxmox:
         with suppress(SiteError):
             resources = site.cluster.ha_rules(site.clock.deadline(READ)).resources
-            found[RESOURCES] = {sid: str(sorted({"state": "started", **row}.items())) for sid, row in resources.items()}
+            found[RESOURCES] = {sid: _resource(row) for sid, row in resources.items()}
     if site.has_ceph:
         with suppress(SiteError):
             osd_map = told_by(observer, lambda node: shell.osd_map(node, site.clock.deadline(ASK)))
@@ -131,6 +133,11 @@ def read(observer: Observer, names: Iterable[str]) -> dict[str, dict[str, str]]:
                 values = {"size": pool.size, "min_size": pool.min_size, _RULE: pool.rule}
                 found[f"{POOL}{pool.name}"] = {key: str(value) for key, value in values.items()}
     return found
+
+
+def _resource(row: Mapping[str, str]) -> str:
+    settings = sorted({"state": "started", **row}.items())
+    return showing(str(settings), (f"{key} {value}" for key, value in settings))
 
 
 def changes(found: Configured, now: Configured) -> list[Change]:

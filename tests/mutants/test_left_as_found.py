@@ -89,8 +89,8 @@ def test_what_a_fault_leaves_behind_is_named() -> None:
         "/etc/corosync/corosync.conf: the cluster's → not the cluster's",
         "/srv/dump: mounted → none",
         "pvescheduler.service is no longer running",
-        "vm:101: memory differs",
-        "storage.cfg: dir: local differs",
+        "vm:101: memory differs (4096 → 2048)",
+        "storage.cfg: dir: local differs (none → disable)",
     ):
         assert words in told
         assert words in " ".join([*outcome.verdict["left"]["differences"], *outcome.verdict["left"]["surroundings"]])

@@ -27,7 +27,10 @@ ADMINISTRATORS = ("types_qm_set", "clicks", "backs_up", "moves_a_guest", "create
 @pytest.mark.parametrize(
     ("names", "told"),
     [
-        (ADMINISTRATORS, (r"vm:\d+: cores is new \(root@pam\)", r"guest vm:10\d: running@pve\d → running@pve\d")),
+        (
+            ADMINISTRATORS,
+            (r"vm:\d+: cores is new \(none → \d\) \(root@pam\)", r"guest vm:10\d: running@pve\d → running@pve\d"),
+        ),
         pytest.param(("vm_reboots_itself", "container_reboots_itself"), (), marks=pytest.mark.proof),
         (("vms_power_themselves_off", "container_reboots_itself"), (r"guest vm:20\d: running@pve\d → stopped@",)),
         pytest.param(

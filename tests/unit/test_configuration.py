@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import json
+import re
+from copy import deepcopy
 from types import SimpleNamespace
 from typing import Any, cast
 
@@ -55,6 +58,37 @@ def test_a_moved_guest_turns_its_replication_round() -> None:
     job = f"{path}:local: 101-0\n{path}:\ttarget {{}}\n{path}:\tschedule {{}}\n"
     assert digests(job.format("n2", "*/5")) != digests(job.format("n2", "*/15"))
     assert digests(job.format("n2", "*/5")).keys() == {"replication.cfg"}
+
+
+@pytest.mark.parametrize(
+    ("file", "before", "after", "words"),
+    [
+        ("nodes/n1/qemu-server/101.conf", "memory: 2048", "memory: 512", "memory differs (2048 → 512)"),
+        ("nodes/n1/qemu-server/101.conf", "name: a", "name: a|onboot: 0", "onboot is new (none → 0)"),
+        ("nodes/n1/qemu-server/101.conf", "cipassword: old", "cipassword: new", "cipassword differs"),
+        ("storage.cfg", "nas: a|\tapi_key old", "nas: a|\tapi_key new", "nas: a differs"),
+        ("storage.cfg", "nas: a|\tapi_key old", "nas: a|\tapi_key new|\tdisable", "nas: a differs (none → disable)"),
+        (
+            "datacenter.cfg",
+            "ha: shutdown_policy=migrate",
+            "keyboard: de",
+            "ha is gone (shutdown_policy=migrate → none)",
+        ),
+        ("datacenter.cfg", "http_proxy: http://a:old@p", "http_proxy: http://a:new@p", "http_proxy differs"),
+        ("corosync.conf", "  token: 3000|  key: old", "  token: 1000|  key: new", "(token: 3000 → token: 1000)"),
+        ("firewall/cluster.fw", "enable: 1 # secret", "enable: 0|a|b", "differs (enable: 1 → enable: 0, a, …)"),
+    ],
+)
+def test_a_change_shows_its_values_unless_they_may_be_secret(file: str, before: str, after: str, words: str) -> None:
+    """The journal gets digests only, and these still compare equal."""
+    found, now = (
+        {"files": {}, **digests("".join(f"/etc/pve/{file}:{line}\n" for line in text.split("|")))}
+        for text in (before, after)
+    )
+    assert changes(found, now)[0].in_words.endswith(words)
+    stored = json.loads(json.dumps(deepcopy(found)))
+    assert all(re.fullmatch("[0-9a-f]{8}", value) for part in stored.values() for value in part.values())
+    assert not changes(stored, found)
 
 
 def test_no_file_is_no_answer() -> None:

@@ -121,7 +121,7 @@ def storage_left_disabled(site: Site) -> None:
     "a script sets `max_restart` to 0 to calm the cluster, and nobody sets it back",
     caught_by=_POWER_LOSS,
     verdict="inconclusive",
-    cause=r"HA resources: vm:\d+ differs; no API request and no task explains it",
+    cause=r"HA resources: vm:\d+ differs \(none → max_restart 0\); no API request and no task explains it",
     long=True,
 )
 def restarts_switched_off(site: Site) -> None:
@@ -205,7 +205,7 @@ def older_version_after_boot(site: Site) -> None:
     "a configuration management writes its outdated template at each boot",
     caught_by=_POWER_LOSS,
     verdict="inconclusive",
-    cause=r"node pve\d: /etc/network/interfaces differs; no API request and no task explains it",
+    cause=r"node pve\d: /etc/network/interfaces differs \(none → mtu 1400\); no API request and no task explains it",
     long=True,
 )
 def network_file_rewritten_at_boot(site: Site) -> None:

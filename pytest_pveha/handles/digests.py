@@ -1,0 +1,73 @@
+"""Digests of configured values. Journals get only the digest, because a value may be a password.
+
+In memory a digest also keeps the lines that are known to hold no secret, so that a reason can quote what changed.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Iterable, Mapping
+
+QUOTED = 2
+"""Lines of each side that a difference quotes."""
+
+_PUBLIC_FILES = re.compile(r".*\.fw|/etc/(?:hosts|resolv\.conf|default/pve-ha-manager)")
+"""Files that have no secrets outside their comments."""
+_PUBLIC_KEYS = re.compile(
+    r"memory|balloon|swap|cores|sockets|vcpus|cpu|cpulimit|cpuunits|numa|onboot|startup|boot|agent|machine|bios|"
+    r"scsihw|name|hostname|protection|watchdog|features|rootfs|ha|crs|migration|bwlimit|fencing|max_workers|"
+    r"(?:net|scsi|virtio|sata|ide|efidisk|tpmstate|mp|unused)\d+"
+)
+"""Settings of guests and of the datacenter whose values are no secrets."""
+_PUBLIC_LINES = re.compile(
+    r"(?:auto|iface|address|gateway|mtu|(?:bridge|bond|vlan)[-_]\S+|"  # interfaces(5)
+    r"disable|nodes|content|shared|server|export|path|pool|monhost|"  # storage.cfg: plugins of others keep keys there
+    r"enabled|schedule|storage|vmid|all|exclude|mode|rate|prune-backups|"  # backup and replication jobs
+    r"(?:token|consensus|quorum_votes|two_node|link_mode|ring\d_addr|knet_link_priority):|"  # corosync.conf(5)
+    r"(?:osd|mon)_\w+|(?:public|cluster)_network)(?: |$)"  # ceph.conf
+)
+"""Beginnings of the lines of other files that are no secrets."""
+
+
+class Digest(str):
+    """What the journal has of a value, with the value's lines that may be shown."""
+
+    __slots__ = ("lines",)
+    lines: tuple[str, ...]
+
+
+def showing(stored: str, lines: Iterable[str]) -> str:
+    """Return the stored text, which keeps these lines for ``difference``."""
+    digest = Digest(stored)
+    digest.lines = tuple(lines)
+    return digest
+
+
+def digested(values: Mapping[str, str], file: str = "") -> dict[str, str]:
+    """Return each setting's digest. Without a file, the settings are whole files or a guest's keys."""
+    found = {}
+    for key, value in sorted(values.items()):
+        public = _PUBLIC_FILES.fullmatch(file or key) or _PUBLIC_KEYS.fullmatch(key.partition(" (")[0])
+        lines = (" ".join(line.partition("#")[0].split()) for line in value.split("\n"))
+        shown = (line.removeprefix(f"{key}: ") for line in lines if public or _PUBLIC_LINES.match(line))
+        found[key] = showing(hashlib.sha256(value.encode()).hexdigest()[:8], shown)
+    return found
+
+
+def difference(before: str | None, after: str | None) -> str:
+    """Return the lines that changed, as ``old → new``; empty if they aren't known or mustn't be shown."""
+    sides = [() if side is None else side.lines if isinstance(side, Digest) else None for side in (before, after)]
+    old, new = sides
+    if old is None or new is None:
+        return ""
+    gone, come = _lacking(old, new), _lacking(new, old)
+    return f"{_quoted(gone)} → {_quoted(come)}" if gone or come else ""
+
+
+def _lacking(lines: tuple[str, ...], others: tuple[str, ...]) -> list[str]:
+    return [line for line in dict.fromkeys(lines) if line and lines.count(line) > others.count(line)]
+
+
+def _quoted(lines: list[str]) -> str:
+    return ", ".join([*lines[:QUOTED], *["…"] * (len(lines) > QUOTED)]) or "none"
