@@ -91,7 +91,9 @@ class GuestKilled(Fault):
         answer = _runs(observer, self.sid)
         if answer.verdict != "yes":
             return answer
-        silent = set(self.places) - set(answering(observer.site.clock, self.places))
+        moved = (_places(guest) for guest in observer.site.guests if guest.sid == self.sid and guest.moved)
+        places = next(moved, self.places)
+        silent = set(places) - set(answering(observer.site.clock, places))
         return no(f"{answer.saw} and does not answer at {_listed(silent)}") if silent else answer
 
 
@@ -279,7 +281,7 @@ def _home(site: Site, guest: Guest) -> Node:
 
 def _places(guest: Guest) -> tuple[tuple[str, int], ...]:
     """Return where the guest answers."""
-    return tuple((probe.host, probe.port) for probe in guest.probes)
+    return tuple((probe.target, probe.port) for probe in guest.probes)
 
 
 def _only(sid: str) -> Reach:

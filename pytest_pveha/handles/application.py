@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 
 from pytest_pveha.clock import Clock, Deadline
 from pytest_pveha.errors import ProtocolError, SiteError, TimedOut, Unreachable
@@ -19,6 +20,8 @@ class Page:
 
     url: str
     expect: int
+    moved: Mapping[str, str] = field(default_factory=dict, compare=False, repr=False)
+    """Its guest's ``moved``."""
 
     @property
     def place(self) -> tuple[str, int]:
@@ -41,7 +44,7 @@ class Page:
         if not known(host, port):
             raise SiteError(f"no address of {host} yet")
         try:
-            return get_page(self.url, clock, deadline, with_body=with_body)
+            return get_page(self.url, clock, deadline, with_body=with_body, at=self.moved.get(host, ""))
         except OSError as error:
             if error.errno in OURS:
                 raise SiteError(f"this machine: {reason(error)}") from None
@@ -53,11 +56,13 @@ class Host:
     """A machine that answers pings while its kernel runs."""
 
     address: str
+    moved: Mapping[str, str] = field(default_factory=dict, compare=False, repr=False)
+    """Its guest's ``moved``."""
 
     def echoes(self, clock: Clock, deadline: Deadline) -> bool:
         """Return whether it answered a ping now; SiteError if this machine can't send one."""
         try:
-            return pinged(self.address, clock, deadline)
+            return pinged(self.moved.get(self.address, self.address), clock, deadline)
         except TimedOut:
             return False
         except ProtocolError as error:

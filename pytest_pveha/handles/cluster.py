@@ -579,8 +579,12 @@ class Cluster:
 
     def reported_addresses(self, sid: str, node: str, deadline: Deadline) -> frozenset[str]:
         """Return the IP addresses that a running guest has. Asks a VM's agent; SiteError if that doesn't answer."""
-        below = ("agent", "network-get-interfaces") if sid.startswith("vm:") else ("interfaces",)
-        return services.reported(self._api.get(_guest_path(sid, node, *below), deadline=deadline).value)
+        return services.reported(self._api.get(_cards_path(sid, node), deadline=deadline).value)
+
+    def cards(self, sid: str, node: str, deadline: Deadline) -> services.Cards:
+        """Return the network cards of a running guest. Asks a VM's agent; SiteError if that doesn't answer."""
+        path = _cards_path(sid, node)
+        return services.cards(self._api.get(path, deadline=deadline).value, f"GET {path}")
 
     def failed_requests(self, sid: str, node: str, deadline: Deadline) -> int:
         """Return how many requests to a VM's disks have failed since its QEMU started, by QEMU's own count.
@@ -693,6 +697,11 @@ def _took(task: JsonObject) -> int | None:
     """Return the seconds that a task took; None if it still runs or the cluster doesn't say it."""
     begin, end = task.count("starttime", 0), task.count("endtime", 0)
     return end - begin if 0 < begin <= end else None
+
+
+def _cards_path(sid: str, node: str) -> str:
+    below = ("agent", "network-get-interfaces") if sid.startswith("vm:") else ("interfaces",)
+    return _guest_path(sid, node, *below)
 
 
 def _guest_path(sid: str, node: str, *below: str) -> str:

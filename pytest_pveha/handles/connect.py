@@ -231,19 +231,21 @@ def _refuse_unusable(inventory: Inventory, where: str, device: Driver) -> None:
 def _guests(inventory: Inventory) -> list[Guest]:
     guests = []
     for guest in inventory.model.guests:
-        pages = tuple(Page(probe.http.url, probe.http.expect) for probe in guest.probes if probe.http)
+        moved: dict[str, str] = {}
+        pages = tuple(Page(probe.http.url, probe.http.expect, moved) for probe in guest.probes if probe.http)
         ports = [(probe.tcp.host, probe.tcp.port) for probe in guest.probes if probe.tcp and probe.tcp.host]
         guests.append(
             Guest(
                 guest.id,
                 guest.tier,
                 guest.preferred_node,
-                tuple(TcpProbe(*place) for place in dict.fromkeys([*ports, *(page.place for page in pages)])),
+                tuple(TcpProbe(*place, moved) for place in dict.fromkeys([*ports, *(page.place for page in pages)])),
                 pages=pages,
-                hosts=tuple(Host(probe.icmp.host) for probe in guest.probes if probe.icmp),
+                hosts=tuple(Host(probe.icmp.host, moved) for probe in guest.probes if probe.icmp),
                 agent=any(probe.agent for probe in guest.probes),
                 canary=guest.canary,
                 canary_folder=guest.canary_folder,
+                moved=moved,
             )
         )
     return guests

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import KW_ONLY, dataclass
+from dataclasses import KW_ONLY, dataclass, field
 from types import MappingProxyType
 
 from pytest_pveha.errors import Unnamed
@@ -17,6 +17,13 @@ class TcpProbe:
 
     host: str
     port: int
+    moved: Mapping[str, str] = field(default_factory=dict, compare=False, repr=False)
+    """Its guest's ``moved``."""
+
+    @property
+    def target(self) -> str:
+        """The host to ask now."""
+        return self.moved.get(self.host, self.host)
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +45,8 @@ class Guest:
     """The folder in the guest for those writes."""
     agent: bool = False
     """Whether the guest agent is probed, too."""
+    moved: dict[str, str] = field(default_factory=dict, compare=False, repr=False)
+    """Host in the inventory → the address that the guest got instead during the run. Its probes share this."""
 
     @property
     def asked_slowly(self) -> bool:

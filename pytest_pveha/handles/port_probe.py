@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import socket
 
-from pytest_pveha.wire.name_lookup import PATIENCE, known, ways
+from pytest_pveha.wire.name_lookup import PATIENCE, Way, known, ways
 
 OURS = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENETUNREACH, errno.EADDRNOTAVAIL, errno.EACCES})
 """Errors of this machine, not of the other. They make an answer "unknown", never "bad"."""
@@ -19,10 +19,20 @@ def knock(host: str, port: int) -> tuple[socket.socket, int] | None:
     addresses = known(host, port)
     if not addresses:
         return None
-    # prefer IPv4, so that probes of a name with both kinds of address always take the same path
-    family, target = min(addresses, key=lambda address: address[0] != socket.AF_INET)
+    family, target = _preferred(addresses)
     sock = socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
     return sock, sock.connect_ex(target)
+
+
+def address_of(host: str) -> str:
+    """Return the address at which ``knock`` asks that host; empty if its name isn't resolved yet. Never waits."""
+    addresses = known(host, 0)
+    return str(_preferred(addresses)[1][0]) if addresses else ""
+
+
+def _preferred(addresses: list[Way]) -> Way:
+    """Prefer IPv4, so that probes of a name with both kinds of address always take the same path."""
+    return min(addresses, key=lambda address: address[0] != socket.AF_INET)
 
 
 def learn(host: str, port: int, patience: float = PATIENCE) -> str:

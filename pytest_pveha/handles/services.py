@@ -8,16 +8,22 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
-from ipaddress import ip_address, ip_interface
+from contextlib import suppress
+from ipaddress import IPv4Interface, IPv6Interface, ip_address, ip_interface
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
+from pytest_pveha.handles.json_reply import some_rows
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.storages import MOUNTED_AT, mounts
 
 _MAC = re.compile(r"(?:[0-9a-f]{2}:){5}[0-9a-f]{2}")
 _CONFIGURED = re.compile(r"\bip6?=([0-9a-fA-F.:]+)")
 _REPORTED = frozenset({"ip-address", "inet", "inet6"})
+_NO_MAC = "00:00:00:00:00:00"
+
+Cards = Mapping[tuple[str, str], frozenset[IPv4Interface | IPv6Interface]]
+"""Name and MAC address of each of a guest's network cards → its IP addresses with their networks."""
 
 
 def name_servers(node: Node, deadline: Deadline) -> tuple[str, ...]:
@@ -63,14 +69,36 @@ def neighbours(node: Node, address: str, deadline: Deadline) -> frozenset[str]:
 
 def configured(config: Mapping[str, str]) -> frozenset[str]:
     """Return the MAC and IP addresses that a guest's configuration gives to its network cards."""
-    cards = [value for key, value in config.items() if re.fullmatch(r"(?:net|ipconfig)\d+", key)]
-    macs = {mac for card in cards for mac in _MAC.findall(card.lower())}
-    return frozenset(macs | set(_remote(text for card in cards for text in _CONFIGURED.findall(card))))
+    lines = [value for key, value in config.items() if re.fullmatch(r"(?:net|ipconfig)\d+", key)]
+    macs = {mac for card in lines for mac in _MAC.findall(card.lower())}
+    return frozenset(macs | set(_remote(text for card in lines for text in _CONFIGURED.findall(card))))
 
 
 def reported(reply: object) -> frozenset[str]:
     """Return every IP address in a guest's own list of its network cards."""
     return frozenset(_remote(_texts(reply)))
+
+
+def cards(reply: object, where: str) -> Cards:
+    """Return a guest's own list of its network cards, without those that have no MAC address, such as ``lo``.
+
+    A container's card may have only ``hwaddr``, ``inet`` and ``inet6``.
+    """
+    found = {}
+    for card in some_rows(reply.get("result") if isinstance(reply, dict) else reply, where):
+        texts = [f"{row.word('ip-address', '')}/{row.word('prefix', '')}" for row in card.rows("ip-addresses")]
+        addresses = set[IPv4Interface | IPv6Interface]()
+        for text in (*texts, card.word("inet", ""), card.word("inet6", "")):
+            with suppress(ValueError):
+                addresses.add(ip_interface(text))
+        if (mac := card.word("hardware-address", "") or card.word("hwaddr", "")) not in ("", _NO_MAC):
+            found[card.word("name", ""), mac.lower()] = frozenset(addresses)
+    return found
+
+
+def is_mac(address: str) -> bool:
+    """Return whether this one of the ``configured`` addresses is a MAC address."""
+    return _MAC.fullmatch(address) is not None
 
 
 def _texts(part: object) -> Iterator[str]:

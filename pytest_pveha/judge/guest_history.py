@@ -193,7 +193,8 @@ def interruptions(test: TestFacts, sid: str) -> Iterator[list[Interruption]]:
     """Yield, for each probe of the guest, its outages that began after the first fault and that nobody asked for.
 
     Outages of less than five seconds are one interruption together if there are three, or if they add up to ten
-    seconds. A live migration explains only outages of less than ten seconds.
+    seconds. A live migration explains only outages of less than ten seconds. A new address explains one that is
+    shorter than five seconds without the time in which the probe may have asked the old address.
     """
     first = min((fault.before for fault in test.faults if fault.before is not None), default=NEVER)
     wanted, live = asked_for(test, sid), live_migrations(test, sid)
@@ -207,6 +208,8 @@ def interruptions(test: TestFacts, sid: str) -> Iterator[list[Interruption]]:
         least = stall * SECOND if kind in NEED_DISKS else 0
         away = [spell for spell in silences(test, probe) if spell.begin[1] >= first]
         away = [spell for spell in away if not explained(spell) and _length(spell.surely) >= least]
+        if kind != "agent":
+            away = [spell for spell in away if not _readdressed(test, sid, spell.surely)]
         if any(streak.saw == "no answer" for streak in test.sampled(probe)) and kind == "tcp":
             kind = "tcp: silent, or too slow to count"
         unbroken = [
@@ -227,6 +230,15 @@ def interruptions(test: TestFacts, sid: str) -> Iterator[list[Interruption]]:
             words = f"{len(short)} times, for at least {seconds_down(total):.0f} s in all ({kind})"
             found.append(Interruption((short[0].start_high, short[-1].end_low), words))
         yield found
+
+
+def _readdressed(test: TestFacts, sid: str, outage: Span) -> bool:
+    """Return whether the guest's new address explains all of the outage but less than five seconds."""
+    return any(
+        _length(outage) - (min(outage[1], seen.high) - max(outage[0], seen.low)) < NOTICED
+        for seen in test.told(f"address/{sid}")
+        if touches(outage, [(seen.low, seen.high)])
+    )
 
 
 def _length(span: Span) -> int:

@@ -67,6 +67,16 @@ class GuestProcesses:
             self._ask(node)
         self._streaks.stop()
 
+    def place(self, sid: str) -> tuple[str, int]:
+        """Return the node that answered last with the guest's process, and by when that began (mono ns).
+
+        The node is empty if there is none.
+        """
+        for node, (_, begun_by) in list(self._last.items()):
+            if sid in begun_by and node not in self._silent:
+                return node, begun_by[sid]
+        return "", 0
+
     def _loop(self) -> None:
         due = dict.fromkeys(self._nodes, self._clock.now().mono)
         while due and not self._over:

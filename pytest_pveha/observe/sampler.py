@@ -13,7 +13,7 @@ import struct
 import threading
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from pytest_pveha.clock import SECOND, Clock, Task
 from pytest_pveha.handles.port_probe import OURS, knock, learn
@@ -107,14 +107,14 @@ class Sampler:
         self._flushed: set[str] = set()
 
     def watch(self, probes: list[Probe]) -> None:
-        """Ask these probes from now on. One that is asked already stays as it is, or is no longer a slow one."""
+        """Ask these probes from now on. One that is asked already may get another host, but never becomes slow."""
         with self._lock:
             if not self._probes:
                 self._since = self._clock.now().mono
             known = {probe.name: at for at, probe in enumerate(self._probes)}
             for probe in probes:
                 if (at := known.get(probe.name)) is not None:
-                    self._probes[at] = probe if self._probes[at].slow else self._probes[at]
+                    self._probes[at] = replace(probe, slow=probe.slow and self._probes[at].slow)
                     continue
                 self._write(
                     "watch",

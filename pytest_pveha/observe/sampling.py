@@ -58,6 +58,7 @@ class SamplerProcess:
         self._subjects: dict[str, str] = {}
         self._answers: dict[str, tuple[str, int]] = {}
         self._lock = threading.Lock()
+        self._sending = threading.Lock()
         self._stopping = False
         self.program: tuple[str, ...] = ("-m", "pytest_pveha.observe.sampling")
         """The interpreter's arguments for the child."""
@@ -71,7 +72,8 @@ class SamplerProcess:
         """Ask these probes from now on."""
         if self._process is None:
             self._start()
-        self._subjects |= {probe.name: probe.subject for probe in probes}
+        with self._lock:
+            self._subjects |= {probe.name: probe.subject for probe in probes}
         self._send(watch=[asdict(probe) for probe in probes])
 
     def fast(self) -> None:
@@ -99,9 +101,8 @@ class SamplerProcess:
 
     def _last(self, subject: str) -> list[tuple[str, int] | None]:
         """Return the last answer of each probe of the subject, and since when; none if the child has ended."""
-        names = [name for name, of in self._subjects.items() if of == subject and self.alive]
         with self._lock:
-            return [self._answers.get(name) for name in names]
+            return [self._answers.get(name) for name, of in self._subjects.items() if of == subject and self.alive]
 
     def stop(self) -> None:
         """Ask no more, and write the last answers."""
@@ -136,7 +137,7 @@ class SamplerProcess:
     def _send(self, **command: Any) -> None:
         if self._process is None or self._process.stdin is None:
             return
-        with contextlib.suppress(BrokenPipeError):
+        with self._sending, contextlib.suppress(BrokenPipeError):
             self._process.stdin.write(json.dumps(command) + "\n")
             self._process.stdin.flush()
 

@@ -319,7 +319,7 @@ def _answering(observer: Observer) -> Answer:
     services = view.manager.services
     due = [guest for guest in observer.site.guests if guest.sid in services and services[guest.sid].state == "started"]
     probes = [
-        Probe(f"{guest.sid} at {port.host} port {port.port}", guest.sid, port.host, port.port)
+        Probe(f"{guest.sid} at {port.target} port {port.port}", guest.sid, port.target, port.port)
         for guest in due
         for port in guest.probes
     ]

@@ -37,6 +37,7 @@ from pytest_pveha.observe import configuration, software
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.ha import PASSING, all_known, nobody_moves
+from pytest_pveha.observe.new_addresses import Addresses
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.people import as_people_left_it, moved, settings_as_left
 from pytest_pveha.observe.questions import Contact, Terminal
@@ -115,6 +116,7 @@ class Run:
         self._register: HealRegister | None = None
         self._hold: ClusterHold | None = None
         self._gate: list[Finding] | None = None
+        self._addresses: Addresses | None = None
         self._as_before: AsBefore | None = None
         self._scenario: Scenario | None = None
         self.events: dict[str, Happening] = {}
@@ -363,8 +365,10 @@ class Run:
             raise PreflightRefused(f"the site isn't ready for faults: {what}")
         if first:
             self._look_again()
-            running = [sid for sid, place in sorted(self.found.guests.items()) if place.startswith("running@")]
+            places = sorted(self.found.guests.items())
+            running = {sid: place.partition("@")[2] for sid, place in places if place.startswith("running@")}
             self._as_before = AsBefore(self.observer, running)
+            self._addresses = Addresses(self.observer, running)
 
     def _look_again(self) -> None:
         """If others have moved anything since the run began, the site counts as found as it is now."""
@@ -410,6 +414,7 @@ class Run:
             announce=self._announce,
             seed=simulator.seed if simulator else 1,
             as_before=self._as_before,
+            addresses=self._addresses,
             keep_going=keep_going,
         )
         return self._scenario
@@ -500,6 +505,7 @@ class Run:
             rows["differences"] += configured.lost
             rows["surroundings"] += [f"by somebody else: {row}" for row in configured.theirs]
             rows["surroundings"] += configured.unexplained
+            rows["surroundings"] += self._addresses.changes if self._addresses else []
             rows["differences"] += [ready.saw] * (ready.verdict == "no")
             judged = {"ready": {"answer": news.verdict, "saw": news.saw}} if in_order else {}
             journal.write("snapshot", {"as": "left", "site": left.to_json(), **rows, **judged})

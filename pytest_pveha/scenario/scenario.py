@@ -29,6 +29,7 @@ from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.copies import RestoredCopy, keep_apart
 from pytest_pveha.observe.fence_paths import survey
 from pytest_pveha.observe.guest_ends import note_guest_ends
+from pytest_pveha.observe.new_addresses import Addresses
 from pytest_pveha.observe.news import expected
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.reachable import answering
@@ -66,6 +67,7 @@ class Scenario:
         announce: Callable[[Fault], None],
         seed: int,
         as_before: AsBefore | None = None,
+        addresses: Addresses | None = None,
         keep_going: bool = False,
     ) -> None:
         """Begin to watch.
@@ -76,6 +78,7 @@ class Scenario:
             objectives: what the inventory promises in this test.
             allow, interlock, announce: see ``Injection``.
             as_before: what must hold again after the test, if it broke something.
+            addresses: those of the guests before the run's first fault.
             keep_going: go on after an expectation that is not met, or can't be told.
         """
         self.seed = seed
@@ -90,7 +93,7 @@ class Scenario:
         self._keep_going = keep_going
         self._left_changed = False
         self._session = Session(observer, register, keeping)
-        self._watch = Watch(observer, keeping.run, before, objectives)
+        self._watch = Watch(observer, keeping.run, before, objectives, addresses)
         self._injection = Injection(
             observer, self._watch, self._session, keeping, allow, interlock, announce, self._examine_guests
         )

@@ -18,6 +18,7 @@ from pytest_pveha.observe.canary_writes import Ledger
 from pytest_pveha.observe.ceph_witness import CephWitness
 from pytest_pveha.observe.cluster_tasks import ClusterTasks
 from pytest_pveha.observe.guest_processes import GuestProcesses
+from pytest_pveha.observe.new_addresses import Addresses, NewAddresses
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.sampler import Probe
 from pytest_pveha.observe.sampling import sampler
@@ -46,8 +47,10 @@ CANARIES_WRITE = 8 * SECOND
 class Watch:
     """Everything that watches during one test."""
 
-    def __init__(self, observer: Observer, run: str, before: Snapshot, objectives: Objectives) -> None:
-        """``before`` is the site as it is before the test."""
+    def __init__(
+        self, observer: Observer, run: str, before: Snapshot, objectives: Objectives, addresses: Addresses | None = None
+    ) -> None:
+        """``before`` is the site as it is before the test. Without ``addresses`` no guest is followed to a new one."""
         site = observer.site
         self._observer = observer
         self._sampler = sampler(site.clock, observer.write, site.probes_per_second)
@@ -56,6 +59,8 @@ class Watch:
         self._before, self._objectives = before, objectives
         self._guest_processes: GuestProcesses | None = None
         self._vm_counters: VmCounters | None = None
+        self._addresses = addresses
+        self._new_addresses: NewAddresses | None = None
         self._tasks = ClusterTasks(observer)
         self._all_canaries = False
         self._has_baseline = False
@@ -117,14 +122,22 @@ class Watch:
             "audits": [audit.name for audit in CLUSTER if site.cluster.proxmox or not audit.of_proxmox],
         }
         self._observer.write("scene", scene)
-        others = [guest for guest in self._observer.site.guests if guest.probes]
-        self._sampler.watch([replace(probe, slow=True) for guest in others for probe in _guest_probes(guest)])
+        self._probe_slowly(*site.guests)
         self._slow_probes.watch(probe for guest in site.guests for probe in slow_probes(self._observer, guest))
         running = {sid for sid in site.guests.sids if self._before.guests.get(sid, "").startswith("running@")}
         self.ledger.start(guest for guest in canaries if guest.sid in running)
         self._guest_processes = GuestProcesses(self._observer, nodes)
         self._vm_counters = VmCounters(self._observer, running)
+        if self._addresses is not None and self._addresses.guests:
+            self._new_addresses = NewAddresses(
+                self._observer, self._addresses, self._guest_processes, self._probe_slowly
+            )
         self._observer.add_listener(self._tasks)
+
+    def _probe_slowly(self, *guests: Guest) -> None:
+        """Connect to these guests at their present addresses, at least once a second."""
+        probes = [probe for guest in guests if guest.probes for probe in _guest_probes(guest)]
+        self._sampler.watch([replace(probe, slow=True) for probe in probes])
 
     def _replicated(self, guests: Collection[Guest]) -> list[Guest]:
         """Return those of the guests that are replicated, by the inventory or by a job that the cluster lists."""
@@ -210,6 +223,8 @@ class Watch:
                 stopping.callback(self._guest_processes.stop)
             if self._vm_counters is not None:
                 stopping.callback(self._vm_counters.stop)
+            if self._new_addresses is not None:
+                stopping.callback(self._new_addresses.stop)
         self._observer.guest_answers.end()
 
 
@@ -217,9 +232,9 @@ def _guest_probes(guest: Guest) -> list[Probe]:
     if not guest.probes and not guest.asked_slowly:
         raise UsageError(f"guest {guest.sid} has no probe in the inventory; add one under guests.probes")
     if len(guest.probes) == 1:
-        return [Probe(f"tcp:{guest.sid}", guest.sid, guest.probes[0].host, guest.probes[0].port)]
+        return [Probe(f"tcp:{guest.sid}", guest.sid, guest.probes[0].target, guest.probes[0].port)]
     return [
-        Probe(f"tcp:{guest.sid}:{number}", guest.sid, probe.host, probe.port)
+        Probe(f"tcp:{guest.sid}:{number}", guest.sid, probe.target, probe.port)
         for number, probe in enumerate(guest.probes, 1)
     ]
 

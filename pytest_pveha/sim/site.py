@@ -42,6 +42,7 @@ from pytest_pveha.sim.servers.ssh import SshServers
 from pytest_pveha.sim.spec import SiteSpec
 from pytest_pveha.sim.timeline import Timeline
 from pytest_pveha.sim.world.bmcs import BmcLogin
+from pytest_pveha.sim.world.model import Guest
 from pytest_pveha.sim.world.network import API_PORT, SSH_PORT
 from pytest_pveha.sim.world.rack_operator import OperatorAtWork
 from pytest_pveha.sim.world.world import World
@@ -187,7 +188,7 @@ class SimulatedSite(Scheduled):
                 GuestPort(vmid, status=self._status(vmid), page=self._page(vmid)) for _ in range(guest.spec.probes)
             ]
             for port in ports:
-                self._watch(port, self._open_or_silent(lambda vmid=vmid: self.world.guest_answering(vmid)))  # type: ignore[misc]
+                self._watch(port, self._guest_state(guest, port))
             guests[guest.sid] = [port.port for port in ports]
         pbs = self._pbs() if self.world.pbs.there else None
         self.changed()
@@ -292,6 +293,16 @@ class SimulatedSite(Scheduled):
 
     def _open_or_silent(self, reachable: Callable[[], bool]) -> Callable[[], State]:
         return lambda: State.OPEN if reachable() else State.SILENT
+
+    def _guest_state(self, guest: Guest, port: GuestPort) -> Callable[[], State]:
+        """Return the function that tells the port's state. It also moves the port to the guest's address."""
+
+        def wanted() -> State:
+            if guest.address != port.host and guest.here is not None:
+                port.move(guest.here)
+            return State.OPEN if self.world.guest_answering(guest.vmid) else State.SILENT
+
+        return wanted
 
     def _api_state(self, node: str) -> Callable[[], State]:
         def wanted() -> State:

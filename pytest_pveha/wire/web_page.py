@@ -35,17 +35,21 @@ class WebPage:
     """In DER; empty without TLS."""
 
 
-def get_page(url: str, clock: Clock, deadline: Deadline, *, with_body: bool = True) -> WebPage:
+def get_page(url: str, clock: Clock, deadline: Deadline, *, with_body: bool = True, at: str = "") -> WebPage:
     """Return the answer to a GET of the page, over a new connection. Follows no redirect.
 
     It accepts any certificate: nothing secret is sent, and the page is only compared.
+
+    Args:
+        at: the address to connect to instead of the URL's host, which the request still names.
 
     Raises:
         OSError: no server there, or gone before an answer; TimeoutError: no answer by the deadline.
         ProtocolError: the port speaks no HTTP, or no TLS.
     """
     parts, hold, certificate = urlsplit(url), Hold(), b""
-    address = Address(*server(url))
+    host, port = server(url)
+    address = Address(at or host, port)
     path = f"{parts.path or '/'}{'?' * bool(parts.query)}{parts.query}"
     try:
         with (
@@ -55,7 +59,7 @@ def get_page(url: str, clock: Clock, deadline: Deadline, *, with_body: bool = Tr
             connection.sock = address.connect(hold)
             if parts.scheme == "https":
                 connection.sock = tls = _anybody().wrap_socket(
-                    connection.sock, server_hostname=address.host, do_handshake_on_connect=False
+                    connection.sock, server_hostname=host, do_handshake_on_connect=False
                 )
                 hold.take(tls)
                 tls.do_handshake()

@@ -156,6 +156,20 @@ def backs_up(site: Site) -> None:
     _once_a_node_is_lost(site, 10.0, act)
 
 
+@defect("DHCP gives a VM and a container a new address while they run, and each recovered guest at its start and later")
+def dhcp_gives_new_addresses(site: Site) -> None:
+    def lease(guest: Guest) -> None:
+        site.give_address(guest, f"127.0.0.{guest.vmid}")
+
+    for kind in ("vm", "ct"):
+        _once_a_node_is_lost(site, 20.0, lambda kind=kind: lease(_bystander(site, kind, ha=True)[0]))
+    site.on("guest_recovered", lambda guest, node: lease(guest))
+    site.on(
+        "guest_recovered",
+        lambda guest, node: site.after(150, lambda: site.give_address(guest, f"127.0.0.{guest.vmid + 100}")),
+    )
+
+
 @defect("the administrator of a VM reboots it from inside")
 def vm_reboots_itself(site: Site) -> None:
     _once_a_node_is_lost(site, 20.0, lambda: site.world.guest_acts.reboot(*_bystander(site, "vm", ha=True)))

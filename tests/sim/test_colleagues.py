@@ -7,6 +7,7 @@ import re
 import pytest
 import whole_run
 
+from pytest_pveha.clock import SECOND
 from tests.sim import colleagues
 
 SUITE = whole_run.ROOT / "suites" / "nodes" / "test_power_loss.py"
@@ -51,3 +52,27 @@ def test_their_work_is_no_harm(names: tuple[str, ...], told: tuple[str, ...]) ->
     surroundings = "\n".join(outcome.verdict["left"]["surroundings"])
     for words in told:
         assert re.search(words, surroundings), surroundings
+
+
+@pytest.mark.slow
+def test_a_new_dhcp_address_is_no_harm() -> None:
+    """Bystanders and recovered guests are probed and compared at their new addresses, and the report says so."""
+    guests = [{**guest, "probes": [{"http": {"url": "http://shop.example/"}}]} for guest in GUESTS]
+    with whole_run.place() as here:
+        defects = [colleagues.planted(here.folder, "dhcp_gives_new_addresses")]
+        inventory = here.inventory({"guests": guests}, guests=[], boot_seconds=40, defects=defects)
+        outcome = whole_run.run(inventory, here, "-k", "other-1", suites=SUITE)
+        report = (outcome.folder / "report.html").read_text()
+    assert outcome.exit_code == 0, outcome.output
+    given = [event for event in outcome.truth if event["kind"] == "guest_address"]
+    followed = [line.data["new"] for line in outcome.journal if line.data.get("what", "").startswith("address/")]
+    assert sorted(followed) == sorted(event["address"] for event in given)
+    assert len(given) == 6
+    assert "guest ct:106 got a new address, 127.0.0.1 → 127.0.0.106" in report
+    (fault,) = (line.data["before"] for line in outcome.journal if line.kind == "fault.inject")
+    recoveries = [claim for claim in outcome.test("other-1")["claims"] if claim["measure"] == "recovery_time"]
+    assert len(recoveries) == 2
+    for claim in recoveries:
+        vmid = int(claim["subject"].partition(":")[2])
+        answers = [event["at"] for event in outcome.truth if event["kind"] == "guest_answers" and event["vmid"] == vmid]
+        assert claim["high"] >= (min(at for at in answers if at > fault) - fault) / SECOND

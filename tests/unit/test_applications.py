@@ -53,6 +53,14 @@ def asked(port: int, scheme: str = "http", expect: int = 200) -> tuple[str, str]
     return PageProbe(OBSERVER, "vm:101", page, 1).ask()
 
 
+def test_a_page_is_asked_for_by_its_name_at_a_new_address() -> None:
+    """The server may have several sites."""
+    with serving(b"HTTP/1.1 200 OK\r\n\r\n") as (port, said):
+        page = Page(f"http://127.0.0.9:{port}/", 200, {"127.0.0.9": "127.0.0.1"})
+        assert PageProbe(OBSERVER, "vm:101", page, 1).ask() == ("good", "")
+    assert f"Host: 127.0.0.9:{port}" in said[0].decode()
+
+
 def test_the_expected_status_is_an_answer() -> None:
     """Asked for by the whole path, over a connection that is not used again."""
     with serving(b"HTTP/1.1 204 No Content\r\n\r\n") as (port, said):

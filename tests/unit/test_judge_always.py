@@ -475,6 +475,24 @@ def test_a_bystander_must_go_on_answering(seconds: int, verdict: str) -> None:
     assert beside(watch, good, bad, samples(probe, "good", 10.1 + seconds, 500))["verdict"] == verdict
 
 
+@pytest.mark.parametrize(
+    ("kind", "outage", "verdict"),
+    [
+        ("tcp", (300, 320), "accepted"),
+        ("http", (298, 322), "accepted"),
+        ("tcp", (290, 320), "rejected"),  # it was silent before the change
+        ("tcp", (300, 330), "rejected"),  # it is silent at the new address
+        ("tcp", (400, 406), "rejected"),
+        ("agent", (300, 320), "rejected"),
+    ],
+)
+def test_a_new_address_explains_only_its_own_silence(kind: str, outage: tuple[int, int], verdict: str) -> None:
+    """That is the time from the change until the probes ask there, for a bystander as after a recovery."""
+    bystander, recovered = (seen(f"address/vm:{vmid}", "192.0.2.7", "192.0.2.8", 300, 320) for vmid in (103, 101))
+    assert beside(*probed(kind, "vm:103", outage), bystander)["verdict"] == verdict
+    assert result_of("relapses", *probed(kind, "vm:101", (0, 147), outage), recovered)[0] == verdict
+
+
 def test_a_guest_may_reboot_itself() -> None:
     """A VM then counts its page faults anew in the same QEMU; a container is started without any task. Once each."""
     probe = "tcp:vm:103"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from ipaddress import IPv4Address
 from typing import TYPE_CHECKING, Any
 
 from pytest_pveha.clock import SECOND
@@ -145,6 +146,11 @@ class Site:
         """Somebody inside the guest reboots it."""
         for name in list(guest.processes):
             self.world.guest_acts.reboot(guest, self.world.nodes[name])
+
+    def give_address(self, guest: Guest, address: str | None) -> None:
+        """The guest has this IPv4 address instead of 127.0.0.1/24, or none. It answers only at one in 127.0.0.0/8."""
+        guest.address = None if address is None else str(IPv4Address(address))
+        self.tell_truth("guest_address", vmid=guest.vmid, address=guest.address)
 
     def log(self, node: Node, program: str, text: str) -> None:
         """That program writes a line to the node's journal."""

@@ -33,20 +33,24 @@ def of_container(call: Call, node: str, vmid: str) -> list[dict[str, Any]]:
         raise ApiError(500, f"CT {vmid} not running")
     cards = _cards(call, guest, "inet")
     for card in cards:  # also under the names of older versions
-        (address,) = card["ip-addresses"]
+        address = card["ip-addresses"][0]
         card |= {"hwaddr": card["hardware-address"], "inet": f"{address['ip-address']}/{address['prefix']}"}
     return cards
 
 
 def _cards(call: Call, guest: Guest, family: str) -> list[dict[str, Any]]:
     own = _MAC.search(config_of(call.world, guest).get("net0", ""))
-    cards = [("lo", "00:00:00:00:00:00", "127.0.0.1", 8)]
-    cards += [("eth0", own[0].lower(), call.world.network.guest_address(guest.vmid), 16)] if own else []
+    inside = call.world.network.guest_address(guest.vmid), 16
+    probed = [(guest.address, 24)] if guest.address else []
+    cards = [("lo", "00:00:00:00:00:00", [("127.0.0.1", 8)])]
+    cards += [("eth0", own[0].lower(), [inside, *probed])] if own else []
     return [
         {
             "name": name,
             "hardware-address": mac,
-            "ip-addresses": [{"ip-address": address, "ip-address-type": family, "prefix": prefix}],
+            "ip-addresses": [
+                {"ip-address": ip, "ip-address-type": family, "prefix": prefix} for ip, prefix in addresses
+            ],
         }
-        for name, mac, address, prefix in cards
+        for name, mac, addresses in cards
     ]

@@ -173,6 +173,17 @@ class TcpPort:
             self.state = State.CLOSED
             self._changed.notify_all()
 
+    def move(self, host: str) -> None:
+        """Listen on another address from now on, in the same state. The old one refuses connections."""
+        with self._changed:
+            if self.state is State.CLOSED:
+                return
+            self.host = host
+            if self._listener is not None:
+                self._stop_listening()
+                self._listen(muted=self.state is State.SILENT)
+            self._changed.notify_all()
+
     def track(self, sock: socket.socket) -> None:
         """Let ``sock`` share the port's state from now on; if the port is silent, the connection is, too."""
         with self._lock:

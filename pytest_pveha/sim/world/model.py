@@ -118,11 +118,18 @@ class Guest:
     """Whether its processors are paused."""
     taken_for_running: bool = False
     """Whether its node's LRM overlooks its death; only planted defects set it."""
+    address: str | None = "127.0.0.1"
+    """The address at which this machine reaches it, in a network of 24 bits; None: it has none."""
 
     @property
     def sid(self) -> str:
         """Its service id in the HA manager."""
         return self.spec.sid
+
+    @property
+    def here(self) -> str | None:
+        """Its address if that is on this machine's loopback: it can't answer at any other."""
+        return self.address if self.address is not None and self.address.startswith("127.") else None
 
     @property
     def came_back(self) -> bool:

@@ -126,7 +126,7 @@ class World(Hosting):
     def guest_answering(self, vmid: int) -> bool:
         """Return whether the guest's application answers through its node's bridge."""
         guest = self.guests.get(vmid)  # somebody may have destroyed it
-        if guest is None or not self.switches.carries("guest"):
+        if guest is None or guest.here is None or not self.switches.carries("guest"):
             return False
         for name, process in guest.processes.items():  # no generator: this is asked after every event, of every guest
             node = self.nodes[name]
