@@ -187,7 +187,7 @@ def _probes(named: Sequence[Probe], ports: Sequence[int]) -> list[dict[str, Any]
     """Return a guest's probes, with the ports of the simulated guest. The simulator doesn't answer pings."""
     served = [probe for probe in named if probe.tcp or probe.http]
     probes: list[dict[str, Any]] = [
-        {"http": {"url": f"http://127.0.0.1:{port}/"}}
+        {"http": {"url": f"{probe.http.url.partition(':')[0]}://127.0.0.1:{port}/"}}
         if probe is not None and probe.http
         else {"tcp": {"host": "127.0.0.1", "port": port}}
         for port, probe in zip_longest(ports, served)

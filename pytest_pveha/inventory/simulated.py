@@ -282,6 +282,7 @@ def simulator_spec(inventory: Inventory, folder: Path = Path()) -> dict[str, Any
         play = played.get(guest_id) or SimulatedGuest(id=guest_id)
         guest = declared.get(guest_id)
         kind_, number = guest_id.split(":")
+        served = [probe for probe in (guest.probes if guest else ()) if probe.kind in ("tcp", "http")]
         preferred = guest.preferred_node if guest else None
         guests.append(
             {
@@ -294,7 +295,8 @@ def simulator_spec(inventory: Inventory, folder: Path = Path()) -> dict[str, Any
                 "boot_seconds": play.boot_seconds or simulator.guest_boot_seconds,
                 "memory_bytes": play.memory or simulator.guest_memory,
                 **_ha_of(play),
-                "probes": max(1, sum(probe.kind in ("tcp", "http") for probe in guest.probes)) if guest else 1,
+                "probes": max(1, len(served)),
+                "tls": [at for at, probe in enumerate(served) if probe.http and probe.http.url.startswith("https:")],
             }
         )
     return {

@@ -174,6 +174,9 @@ ANSWERS: dict[str, Point] = {
     "answer_seconds": _point("seconds that the guest's application takes for an answer", "guest"),
     "http_status": _point("what the guest's application answers to an HTTP request", "guest"),
     "page": _point("the page that the guest's application shows", "guest"),
+    "certificate": _point(
+        "the certificate of the guest's https ports: name, issuer (empty: itself), expires (as site.now)", "guest"
+    ),
     "guest_name": _point("the host name in the guest", "guest"),
     "guest_clock": _point("seconds by which the guest's clock is ahead", "guest"),
     "failed_requests": _point("requests to the disks of the guest's process that have failed", "guest", "process"),

@@ -13,11 +13,13 @@ import os
 import secrets
 import shlex
 import socket
+import ssl
 import subprocess
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import cache
 from http import HTTPStatus
 from pathlib import Path
 from typing import Any
@@ -29,7 +31,7 @@ from pytest_pveha.sim.forwards import forwards
 from pytest_pveha.sim.points import DefectError
 from pytest_pveha.sim.scheduler import Scheduled, Scheduler
 from pytest_pveha.sim.servers.bmc import NodeBmc
-from pytest_pveha.sim.servers.certs import Authority
+from pytest_pveha.sim.servers.certs import Authority, of_guest
 from pytest_pveha.sim.servers.guests import GuestPort
 from pytest_pveha.sim.servers.https_api import ApiServer
 from pytest_pveha.sim.servers.ipmi import BmcServer
@@ -42,7 +44,7 @@ from pytest_pveha.sim.servers.ssh import SshServers
 from pytest_pveha.sim.spec import SiteSpec
 from pytest_pveha.sim.timeline import Timeline
 from pytest_pveha.sim.world.bmcs import BmcLogin
-from pytest_pveha.sim.world.model import Guest
+from pytest_pveha.sim.world.model import Certificate, Guest
 from pytest_pveha.sim.world.network import API_PORT, SSH_PORT
 from pytest_pveha.sim.world.rack_operator import OperatorAtWork
 from pytest_pveha.sim.world.world import World
@@ -184,8 +186,12 @@ class SimulatedSite(Scheduled):
         SshServers(self._gate, ssh_ports, host_keys, login.public_key()).start()
         guests = {}
         for vmid, guest in self.world.guests.items():
+            tls = self._tls(guest)
             ports = [
-                GuestPort(vmid, status=self._status(vmid), page=self._page(vmid)) for _ in range(guest.spec.probes)
+                GuestPort(
+                    vmid, status=self._status(vmid), page=self._page(vmid), tls=tls if at in guest.spec.tls else None
+                )
+                for at in range(guest.spec.probes)
             ]
             for port in ports:
                 self._watch(port, self._guest_state(guest, port))
@@ -281,6 +287,21 @@ class SimulatedSite(Scheduled):
                 return world.guest_page(vmid)
 
         return page
+
+    def _tls(self, guest: Guest) -> Callable[[], ssl.SSLContext]:
+        """Return the function that gives the context with the guest's present certificate."""
+
+        @cache
+        def context(certificate: Certificate) -> ssl.SSLContext:
+            return of_guest(guest.sid, certificate, self.spec.epoch_utc).server_context(self.runtime)
+
+        def tls() -> ssl.SSLContext:
+            with self._gate.acting() as world:
+                return context(
+                    world.points.ask("certificate", Certificate(f"{guest.sid.replace(':', '')}.example"), guest)
+                )
+
+        return tls
 
     def _status(self, vmid: int) -> Callable[[], HTTPStatus]:
         """Return the function that gives the status of the guest's answers to GET."""

@@ -155,6 +155,8 @@ class GuestSpec:
     memory_bytes: int = 2 * GIB
     cpus: int = 1
     probes: int = 1
+    tls: tuple[int, ...] = ()
+    """Those of its ports that speak TLS, counted from 0."""
     onboot: bool = True
     """Whether its node starts it at boot; HA guests are started by HA."""
     state: str = "started"
@@ -456,7 +458,7 @@ class SiteSpec:
             )
             for node in plain.get("nodes", ())
         )
-        plain["guests"] = tuple(_build(GuestSpec, guest) for guest in plain.get("guests", ()))
+        plain["guests"] = tuple(_build(GuestSpec, _tuples(guest, "tls")) for guest in plain.get("guests", ()))
         plain["rules"] = tuple(_build(RuleSpec, _tuples(rule, "guests", "nodes")) for rule in plain.get("rules", ()))
         plain["groups"] = tuple(_build(GroupSpec, _tuples(group, "nodes")) for group in plain.get("groups", ()))
         plain["paths"] = tuple(_build(PathSpec, path) for path in plain.get("paths", ()))

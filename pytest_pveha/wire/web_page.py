@@ -79,7 +79,7 @@ def get_page(url: str, clock: Clock, deadline: Deadline, *, with_body: bool = Tr
 
 
 def _anybody() -> ssl.SSLContext:
-    context = ssl.create_default_context()
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     return context

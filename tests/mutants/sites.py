@@ -26,7 +26,9 @@ HA_GUESTS = [f"vm:{number}" for number in range(101, 107)]
 OF_NODE = {"pve1": HA_GUESTS[:2], "pve2": HA_GUESTS[2:4], "pve3": HA_GUESTS[4:]}
 AT_HOME = {f"of-{node}": {"affinity": "node", "guests": guests, "nodes": {node: 1}} for node, guests in OF_NODE.items()}
 """Rules by which each guest belongs where it is."""
-PAGE = {"http": {"url": "https://shop.example/health"}}
+PAGE = {"http": {"url": "http://shop.example/health"}}
+SECURE_PAGE = {"http": {"url": "https://shop.example/health"}}
+"""Its handshakes take real time, so few guests have it."""
 
 
 def guests_on(*nodes: str, **keys: Any) -> list[dict[str, Any]]:
@@ -63,6 +65,7 @@ SITES: dict[str, Played] = {
         {"guests": []},
     ),
     "web pages": played({"guests": two_on_each("vm", probes=[PAGE])}),
+    "certificate": played({"guests": [*guests_on("pve1", probes=[SECURE_PAGE]), *two_on_each("vm")[1:]]}),
     "second best node": played(
         simulator={
             "rules": {"near": {"affinity": "node", "guests": ["vm:101", "vm:102"], "nodes": {"pve1": 2, "pve3": 1}}}

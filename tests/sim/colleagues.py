@@ -8,6 +8,7 @@ pve-manager (VZDump.pm), pve-http-server (AnyEvent.pm, log_request).
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
@@ -15,7 +16,7 @@ from pathlib import Path
 from pytest_pveha.sim.defects import defect
 from pytest_pveha.sim.defects.site import Site
 from pytest_pveha.sim.world.configs import config_of, rewrite
-from pytest_pveha.sim.world.model import Guest, GuestProcess, Node
+from pytest_pveha.sim.world.model import Certificate, Guest, GuestProcess, Node
 
 WHO = "eve@pam"
 
@@ -168,6 +169,18 @@ def dhcp_gives_new_addresses(site: Site) -> None:
         "guest_recovered",
         lambda guest, node: site.after(150, lambda: site.give_address(guest, f"127.0.0.{guest.vmid + 100}")),
     )
+
+
+@defect("the certificates of all guests are renewed shortly before they expire")
+def renews_certificates(site: Site) -> None:
+    renewed: list[bool] = []
+
+    def served(own: Certificate, guest: Guest) -> Certificate:
+        site.tell_truth("certificate_served", vmid=guest.vmid, renewed=bool(renewed))
+        return own if renewed else replace(own, expires=300.0)
+
+    site.replace("certificate", served)
+    _once_a_node_is_lost(site, 20.0, lambda: renewed.append(True))
 
 
 @defect("the administrator of a VM reboots it from inside")

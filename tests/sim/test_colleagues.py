@@ -8,6 +8,7 @@ import pytest
 import whole_run
 
 from pytest_pveha.clock import SECOND
+from tests.mutants.sites import SITES
 from tests.sim import colleagues
 
 SUITE = whole_run.ROOT / "suites" / "nodes" / "test_power_loss.py"
@@ -76,3 +77,16 @@ def test_a_new_dhcp_address_is_no_harm() -> None:
         vmid = int(claim["subject"].partition(":")[2])
         answers = [event["at"] for event in outcome.truth if event["kind"] == "guest_answers" and event["vmid"] == vmid]
         assert claim["high"] >= (min(at for at in answers if at > fault) - fault) / SECOND
+
+
+@pytest.mark.slow
+def test_a_renewed_certificate_is_no_harm() -> None:
+    """It has another key and lasts longer, and its name and issuer are the same."""
+    blocks, _ = SITES["certificate"]
+    with whole_run.place() as here:
+        defects = [colleagues.planted(here.folder, "renews_certificates")]
+        inventory = here.inventory(blocks, boot_seconds=40, defects=defects)
+        outcome = whole_run.run(inventory, here, "-k", "other-1", suites=SUITE)
+    assert outcome.exit_code == 0, outcome.output
+    served = {(event["vmid"], event["renewed"]) for event in outcome.truth if event["kind"] == "certificate_served"}
+    assert served == {(101, False), (101, True)}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.defects.definition import defect
@@ -78,6 +79,34 @@ def failing_disk_away_from_home(site: Site) -> None:
 )
 def default_page_away_from_home(site: Site) -> None:
     site.replace("page", lambda page, guest: page if guest.spec.node in guest.processes else "<h1>It works!</h1>")
+
+
+@defect(
+    "a recovered web server has a self-signed default certificate",
+    "the volume with its certificate isn't mounted, so it makes one itself",
+    caught_by=_POWER_LOSS,
+    verdict="rejected",
+    cause=r"has another certificate \(vm\d+\.example, .* → localhost, issued by CN=localhost\)",
+    site="certificate",
+    long=True,
+)
+def default_certificate_after_recovery(site: Site) -> None:
+    site.replace(
+        "certificate", lambda own, guest: replace(own, name="localhost", issuer="") if guest.came_back else own
+    )
+
+
+@defect(
+    "a recovered web server has a certificate that has expired",
+    "the renewed one was only loaded, and the old one is still in the file that it reads at its start",
+    caught_by=_POWER_LOSS,
+    verdict="rejected",
+    cause=r"has another certificate \(.* → vm\d+\.example, issued by O=Simulated Trust, expired\)",
+    site="certificate",
+    long=True,
+)
+def expired_certificate_after_recovery(site: Site) -> None:
+    site.replace("certificate", lambda own, guest: replace(own, expires=-86400.0) if guest.came_back else own)
 
 
 @defect(

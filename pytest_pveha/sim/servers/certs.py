@@ -19,6 +19,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from pytest_pveha.sim.world.model import Certificate
+
 # Handshakes are checked against the real date while the site's own may be any: valid for all of them.
 _NOT_BEFORE = datetime(2020, 1, 1, tzinfo=UTC)
 _CA_YEARS = 100
@@ -27,7 +29,7 @@ _LEAF_YEARS = 80
 
 @dataclass(frozen=True, slots=True)
 class NodeCertificate:
-    """The certificate of a node's API proxy, with its key and the fingerprint in /nodes."""
+    """The certificate of a server such as a node's API proxy, with its key and the fingerprint in /nodes."""
 
     node: str
     certificate_pem: bytes
@@ -98,14 +100,31 @@ class Authority:
             .add_extension(authority_key_id, critical=False)
             .sign(self._key, hashes.SHA256())
         )
-        return NodeCertificate(
-            node,
-            certificate.public_bytes(serialization.Encoding.PEM),
-            key.private_bytes(
-                serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-            ),
-            certificate.fingerprint(hashes.SHA256()).hex(":").upper(),
-        )
+        return _with_key(node, certificate, key)
+
+
+def of_guest(sid: str, wanted: Certificate, epoch_utc: int) -> NodeCertificate:
+    """Return such a certificate with a new key. No client can verify it: its issuer's key is thrown away."""
+    key = ec.generate_private_key(ec.SECP256R1())
+    subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, wanted.name)])
+    issuer, signer = subject, key
+    if wanted.issuer:
+        issuer = x509.Name([x509.NameAttribute(NameOID.ORGANIZATION_NAME, wanted.issuer)])
+        signer = ec.generate_private_key(ec.SECP256R1())
+    expires = datetime.fromtimestamp(epoch_utc + wanted.expires, UTC)
+    begins = min(expires, datetime.fromtimestamp(epoch_utc, UTC)) - timedelta(days=30)
+    builder = x509.CertificateBuilder(issuer, subject, key.public_key(), x509.random_serial_number(), begins, expires)
+    names = x509.SubjectAlternativeName([x509.DNSName(wanted.name)])
+    return _with_key(sid, builder.add_extension(names, critical=False).sign(signer, hashes.SHA256()), key)
+
+
+def _with_key(owner: str, certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey) -> NodeCertificate:
+    return NodeCertificate(
+        owner,
+        certificate.public_bytes(serialization.Encoding.PEM),
+        key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()),
+        certificate.fingerprint(hashes.SHA256()).hex(":").upper(),
+    )
 
 
 def _builder(

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import contextlib
-import socket
+import ssl
 import threading
 from collections.abc import Callable
 from http import HTTPStatus
 
 from pytest_pveha.sim.servers.ports import State, TcpPort
+
+_HANDSHAKE_SECONDS = 5.0
+"""Real seconds for which a TLS client may keep the port's only thread waiting."""
 
 
 class GuestPort(TcpPort):
@@ -20,6 +23,7 @@ class GuestPort(TcpPort):
     Args:
         status: returns the status of an answer to GET.
         page: returns the text that comes with it.
+        tls: returns the context for a new connection; None: the port speaks plain HTTP.
     """
 
     def __init__(
@@ -30,17 +34,24 @@ class GuestPort(TcpPort):
         state: State = State.OPEN,
         status: Callable[[], HTTPStatus] = lambda: HTTPStatus.OK,
         page: Callable[[], str] = lambda: "",
+        tls: Callable[[], ssl.SSLContext] | None = None,
     ) -> None:
         super().__init__(host, defer_accept=True, state=state)
         self.vmid = vmid
         self._status = status
         self._page = page
+        self._tls = tls
         threading.Thread(target=self._serve, name=f"guest-{vmid}", daemon=True).start()
 
     def _serve(self) -> None:
         while (sock := self.accept()) is not None:
             with contextlib.suppress(OSError):
-                if sock.recv(4096, socket.MSG_DONTWAIT).startswith(b"GET "):
+                sock.settimeout(0 if self._tls is None else _HANDSHAKE_SECONDS)
+                if self._tls is not None:
+                    sock = self._tls().wrap_socket(sock, server_side=True, do_handshake_on_connect=False)
+                    self.track(sock)
+                if sock.recv(4096).startswith(b"GET "):
+                    sock.settimeout(None)
                     status, body = self._status(), self._page().encode()
                     head = f"HTTP/1.1 {status} {status.phrase}\r\nContent-Length: {len(body)}\r\n\r\n"
                     sock.sendall(head.encode() + body)

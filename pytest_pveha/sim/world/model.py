@@ -148,6 +148,17 @@ class Guest:
 
 
 @dataclass(frozen=True, slots=True)
+class Certificate:
+    """What the TLS certificate of a guest's application says."""
+
+    name: str
+    issuer: str = "Simulated Trust"
+    """The organisation that signed it; empty if it is self-signed."""
+    expires: float = 10 * 365 * 86400.0
+    """Seconds after the site began."""
+
+
+@dataclass(frozen=True, slots=True)
 class Report:
     """What a node's pvestatd last reported about one guest."""
 
