@@ -24,6 +24,7 @@ from pytest_pveha.inventory import Site as Inventory
 from pytest_pveha.inventory import simulator_spec
 from pytest_pveha.inventory.hardware import Operator, Switch
 from pytest_pveha.inventory.rules import named_switches
+from pytest_pveha.inventory.simulated import speaks_tls
 from pytest_pveha.inventory.workload import Probe
 from pytest_pveha.record.open_runs import open_runs
 from pytest_pveha.simclock import SiteClock, stop_site
@@ -173,7 +174,7 @@ def _completed(inventory: Inventory, runtime: Path, described: dict[str, Any], *
             for name in named_switches(inventory.model)
         },
         "guests": [
-            {"id": guest.id, "probes": _probes(guest.probes, described["guests"][guest.id])}
+            {"id": guest.id, "probes": _probes(inventory, guest.probes, described["guests"][guest.id])}
             for guest in inventory.model.guests
         ],
     }
@@ -183,11 +184,11 @@ def _completed(inventory: Inventory, runtime: Path, described: dict[str, Any], *
     return Embedded(runtime, supplied, described["pid"], described["epoch_utc"], found, described["paced"])
 
 
-def _probes(named: Sequence[Probe], ports: Sequence[int]) -> list[dict[str, Any]]:
+def _probes(inventory: Inventory, named: Sequence[Probe], ports: Sequence[int]) -> list[dict[str, Any]]:
     """Return a guest's probes, with the ports of the simulated guest. The simulator doesn't answer pings."""
     served = [probe for probe in named if probe.tcp or probe.http]
     probes: list[dict[str, Any]] = [
-        {"http": {"url": f"{probe.http.url.partition(':')[0]}://127.0.0.1:{port}/"}}
+        {"http": {"url": f"http{'s' * speaks_tls(inventory.model, probe)}://127.0.0.1:{port}/"}}
         if probe is not None and probe.http
         else {"tcp": {"host": "127.0.0.1", "port": port}}
         for port, probe in zip_longest(ports, served)

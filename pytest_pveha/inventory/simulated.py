@@ -37,6 +37,7 @@ from pytest_pveha.inventory.values import (
 
 if TYPE_CHECKING:
     from pytest_pveha.inventory.model import Inventory
+    from pytest_pveha.inventory.workload import Probe
 
 
 def _seconds(value: object) -> float:
@@ -296,7 +297,7 @@ def simulator_spec(inventory: Inventory, folder: Path = Path()) -> dict[str, Any
                 "memory_bytes": play.memory or simulator.guest_memory,
                 **_ha_of(play),
                 "probes": max(1, len(served)),
-                "tls": [at for at, probe in enumerate(served) if probe.http and probe.http.url.startswith("https:")],
+                "tls": [at for at, probe in enumerate(served) if speaks_tls(inventory, probe)],
             }
         )
     return {
@@ -348,6 +349,15 @@ def simulator_spec(inventory: Inventory, folder: Path = Path()) -> dict[str, Any
         ],
         "guests": guests,
     }
+
+
+def speaks_tls(inventory: Inventory, probe: Probe) -> bool:
+    """Return whether the simulator answers that probe with TLS.
+
+    Handshakes take real time, and only a defect can change a certificate. So sites without defects speak plain HTTP.
+    """
+    defects = inventory.simulator is not None and inventory.simulator.defects
+    return bool(defects) and probe.http is not None and probe.http.url.startswith("https:")
 
 
 def _qdevice(inventory: Inventory) -> dict[str, Any]:
