@@ -10,7 +10,6 @@ from functools import partial
 from ipaddress import ip_address, ip_network
 from typing import Literal
 
-from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import PreflightRefused, SiteError
 from pytest_pveha.faults import rules
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, GuestLoss, QuorumLoss, Reach, Undo
@@ -35,6 +34,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import ShellLine, one_of, quote
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
+from pytest_pveha.observe.beside import ask_beside
 from pytest_pveha.observe.ceph_map import ASK, told_by
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.reachable import answering
@@ -229,20 +229,7 @@ class FeedCut(Fault):
 
     def _bmcs(self, observer: Observer) -> dict[str, str]:
         """Return what each BMC says. Asks all at the same time, and watches the site while dead ones time out."""
-        clock, chassis = observer.site.clock, dict[str, str]()
-
-        def ask(name: str) -> None:
-            chassis[name] = note_bmc(observer, observer.site.nodes[name])
-
-        end = clock.now().mono + round(2 * BMC * SECOND)
-        tasks = [clock.spawn(f"bmc-{name}", partial(ask, name)) for name in self.nodes]
-        try:
-            while len(chassis) < len(tasks) and clock.now().mono < end:
-                observer.look()
-                clock.sleep(TWICE)
-        finally:
-            _all(task.join for task in tasks)
-        return chassis
+        return ask_beside(observer, self.nodes, lambda name: note_bmc(observer, observer.site.nodes[name]), every=TWICE)
 
     def _switch(self, observer: Observer, name: str, word: Literal["on", "off"]) -> None:
         pdu = observer.site.nodes[name].pdu

@@ -7,11 +7,15 @@ entries count, and a missing one proves nothing.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import suppress
 
+from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.bmc import SelEntry
 from pytest_pveha.handles.node import Node
+from pytest_pveha.observe.beside import ask_beside
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.polling import EVERY
 
 WITHIN = 20.0
 """Seconds to read one log: some have thousands of entries, which are read one by one."""
@@ -22,37 +26,38 @@ class BmcLogs:
 
     def __init__(self, observer: Observer, nodes: Iterable[Node]) -> None:
         self._observer = observer
-        self._nodes = tuple(nodes)
-        self._before = {node.name: self._read(node) for node in self._nodes}
+        self._nodes = {node.name: node for node in nodes if node.bmc is not None}
+        self._before = self._read(self._nodes)
 
     def note(self) -> None:
         """Write each new entry that is about power or the watchdog."""
-        for node in self._nodes:
-            before, asked = self._before[node.name], self._observer.site.clock.now()
-            now = self._read(node) if before is not None else None
-            if now is None or before is None:
-                continue
-            answered = self._observer.site.clock.now()
+        asked = self._observer.site.clock.now()
+        logs = self._read(self._before)
+        answered = self._observer.site.clock.now()
+        for name, now in logs.items():
             for entry in now:
-                if entry in before or entry.event == "other":
+                if entry in self._before[name] or entry.event == "other":
                     continue
                 self._observer.write(
                     "seen",
                     {
-                        "what": f"bmc_log/{node.name}",
+                        "what": f"bmc_log/{name}",
                         "old": None,
                         "new": entry.event,
                         "low": asked.mono,
                         "high": answered.mono,
-                        "source": f"BMC of {node.name}, entry {entry.number}: {entry.text}",
+                        "source": f"BMC of {name}, entry {entry.number}: {entry.text}",
                     },
                 )
 
-    def _read(self, node: Node) -> tuple[SelEntry, ...] | None:
-        """Read the log; None if the node has no BMC, or it does not answer in time."""
-        if node.bmc is None:
+    def _read(self, names: Iterable[str]) -> dict[str, tuple[SelEntry, ...]]:
+        """Return the logs of these nodes' BMCs, without those that don't answer in time."""
+
+        def read(name: str) -> tuple[SelEntry, ...] | None:
+            bmc = self._nodes[name].bmc
+            with suppress(SiteError):
+                return None if bmc is None else bmc.sel(self._observer.site.clock.deadline(WITHIN))
             return None
-        try:
-            return node.bmc.sel(self._observer.site.clock.deadline(WITHIN))
-        except SiteError:
-            return None
+
+        logs = ask_beside(self._observer, names, read, every=EVERY / SECOND)
+        return {name: log for name, log in logs.items() if log is not None}

@@ -32,16 +32,27 @@ class Log:
         return self.entries
 
 
+class AtOnce:
+    """A clock that stands still, and whose tasks end before they are returned."""
+
+    def now(self) -> Instant:
+        return Instant(5, 5)
+
+    def deadline(self, seconds: float) -> None:
+        return None
+
+    def spawn(self, name: str, work: Any) -> Any:
+        work()
+        return SimpleNamespace(join=lambda: None)
+
+
 @dataclass
 class Eyes:
     """An observer that keeps what is written."""
 
     written: list[dict[str, Any]] = field(default_factory=list)
-    site: Any = field(
-        default_factory=lambda: SimpleNamespace(
-            clock=SimpleNamespace(now=lambda: Instant(5, 5), deadline=lambda seconds: None)
-        )
-    )
+    site: Any = field(default_factory=lambda: SimpleNamespace(clock=AtOnce()))
+    looked: int = 0
 
     def write(self, kind: str, data: dict[str, Any]) -> None:
         assert kind == "seen"

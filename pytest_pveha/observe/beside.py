@@ -1,0 +1,42 @@
+"""Ask slow devices at the same time, and watch the site meanwhile: a fault may be in force."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from contextlib import ExitStack
+from functools import partial
+from typing import Final, TypeVar
+
+from pytest_pveha.clock import SECOND
+from pytest_pveha.observe.observer import Observer
+
+T = TypeVar("T")
+
+STEP: Final = 0.1
+"""Seconds between two checks whether all have answered. A check sends nothing."""
+
+
+def ask_beside(observer: Observer, names: Iterable[str], ask: Callable[[str], T], *, every: float) -> dict[str, T]:
+    """Return the answer for each name. Look at the site every so many seconds until all have come.
+
+    ``ask`` needs a deadline of its own. What it raises is raised when all have ended.
+    """
+    clock, waiting = observer.site.clock, set(names)
+    answers: dict[str, T] = {}
+
+    def one(name: str) -> None:
+        try:
+            answers[name] = ask(name)
+        finally:
+            waiting.discard(name)
+
+    with ExitStack() as tasks:
+        for name in sorted(waiting):
+            tasks.callback(clock.spawn(f"beside-{name}", partial(one, name)).join)
+        due = max(observer.looked + round(every * SECOND), clock.now().mono + round(STEP * SECOND))
+        while waiting:
+            if clock.now().mono >= due:
+                observer.look()
+                due = clock.now().mono + round(every * SECOND)
+            clock.sleep(STEP)
+    return dict(sorted(answers.items()))
