@@ -18,6 +18,7 @@ from pytest_pveha.observe.condition import Condition, Met, wait_until
 from pytest_pveha.observe.ha import PASSING, all_online, nobody_moves
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.people import as_people_left_it, settings_as_left
+from pytest_pveha.observe.quorum import divided
 from pytest_pveha.observe.settings import (
     BETWEEN,
     NOTHING,
@@ -118,6 +119,8 @@ def heal_site(observer: Observer, found: Snapshot, within: float) -> Met:
             )
         except (NotMet, CantTell) as error:
             why = str(error).replace(f"{AS_FOUND}: not within", "it didn't return to its earlier state within")
+            if apart := divided(observer):
+                why = f"{apart}, so {why}"
             raise HealFailed(
                 f"the site is DIRTY: {why}{_reconfigured(observer, found)}. Repair it by hand, then type `pveha heal`. "
                 f"If it should stay as it is now, type `pveha heal --accept`."

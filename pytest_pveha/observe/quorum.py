@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles import corosync
@@ -239,3 +241,37 @@ def link_up(nodes: Nodes, link: int) -> Condition:
 
 def _names(nodes: Nodes) -> str:
     return ", ".join(nodes.names)
+
+
+def links_down(observer: Observer, nodes: Nodes, to: Nodes | None = None) -> list[str]:
+    """Return which corosync links of these nodes are down, in words. With ``to``, only links to those nodes count."""
+    site, deadline = observer.site, observer.site.clock.deadline
+    named = {number: name for name, number in site.cluster.node_ids(deadline(READ)).items()}
+    down = []
+    for node in nodes:
+        for link, peers in corosync.links(node, deadline(READ)).items():
+            lost = [named.get(peer, f"node {peer}") for peer, up in sorted(peers.items()) if not up]
+            if lost := [name for name in lost if to is None or name in to.names]:
+                down.append(f"link {link} of {node.name} to {', '.join(lost)}")
+    return down
+
+
+def divided(observer: Observer) -> str:
+    """Return which of the nodes that answer have no quorum, and which links between those that answer are down.
+
+    Empty if all of them are quorate. The API shows only the view of the node that answers it.
+    """
+    site = observer.site
+    quorate: dict[str, bool] = {}
+    for node in site.nodes:
+        with suppress(SiteError):
+            quorate[node.name] = node.votes(site.clock.deadline(GLANCE)).quorate
+    outside, inside = ([name for name, has in quorate.items() if has is side] for side in (False, True))
+    if not outside:
+        return ""
+    words = f"no quorum on {', '.join(outside)}" + (f", though there is on {', '.join(inside)}" if inside else "")
+    with suppress(SiteError):
+        answering = Nodes(site.nodes[name] for name in quorate)
+        if down := links_down(observer, Nodes(site.nodes[name] for name in outside), answering):
+            words += f" (down: {', '.join(down)})"
+    return words

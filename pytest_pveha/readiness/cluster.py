@@ -12,6 +12,7 @@ from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, yes
 from pytest_pveha.observe.clocks import wrong_clock
 from pytest_pveha.observe.ha import quorum_whole
 from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.quorum import links_down
 from pytest_pveha.observe.sampler import Probe, asked_once
 from pytest_pveha.observe.slow_probes import slow_probes
 from pytest_pveha.observe.streaks import PLAINLY
@@ -345,14 +346,7 @@ def _answering(observer: Observer) -> Answer:
 )
 def _links(observer: Observer) -> Answer:
     """Corosync hides a lost link until the other one is lost, too."""
-    site, deadline = observer.site, observer.site.clock.deadline
-    named = {number: name for name, number in site.cluster.node_ids(deadline(READ)).items()}
-    down = []
-    for node in site.nodes:
-        for link, peers in corosync.links(node, deadline(READ)).items():
-            lost = [named.get(peer, f"node {peer}") for peer, up in sorted(peers.items()) if not up]
-            if lost:
-                down.append(f"link {link} of {node.name} to {', '.join(lost)}")
+    down = links_down(observer, observer.site.nodes)
     return no(f"down: {'; '.join(down)}") if down else yes("every link of every node is up")
 
 

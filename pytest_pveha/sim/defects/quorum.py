@@ -324,3 +324,18 @@ def timers_never_fire(site: Site) -> None:
 )
 def links_on_one_card(site: Site) -> None:
     site.replace("corosync_card", lambda card, node, link: "enp1s0" if node is site.last_node else card)
+
+
+@defect(
+    "a node that is back from a power loss doesn't reach the CRM master, though the other node reaches both",
+    "a switch keeps the node's old port in its table",
+    caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
+    verdict="dirty",
+    cause=r"no quorum on (pve\d), though there is on pve\d, pve\d \(down: link 0 of \1 to pve\d\)",
+    long=True,
+)
+def pair_apart_after_return(site: Site) -> None:
+    def reaches(up: bool, node: Node, other: Node, link: int) -> bool:
+        return up and not (node.life != other.life and "master" in (node.crm_state, other.crm_state))
+
+    site.replace("corosync_link_up", reaches)
