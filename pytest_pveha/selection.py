@@ -144,7 +144,8 @@ def _short(inventory: Inventory, losses: int) -> str:
     left, quorum = votes - losses, votes // 2 + 1
     if left >= quorum:
         return ""
-    return f"of {votes} votes the loss of {losses} nodes leaves {left}, and quorum takes {quorum}: it would not survive"
+    lost = "one node" if losses == 1 else f"{losses} nodes"
+    return f"of {votes} votes the loss of {lost} leaves {left}, and quorum takes {quorum}: it would not survive"
 
 
 def _rooms(inventory: Inventory) -> int:

@@ -112,6 +112,23 @@ def is_cause(broken: ClaimVerdict) -> bool:
     return broken.verdict == "rejected" and broken.measure in (runs_on_two_nodes.__name__, relapses.__name__)
 
 
+def without_echoes(broken: Sequence[ClaimVerdict]) -> list[ClaimVerdict]:
+    """Return the breaches that a reason should name. A guest's second process also starts and ends, unasked."""
+    twice = {claim.subject for claim in broken if claim.measure == runs_on_two_nodes.__name__ and is_cause(claim)}
+    echoes = (relapses.__name__, harm_to_bystanders.__name__)
+    return [claim for claim in broken if claim.subject not in twice or claim.measure not in echoes]
+
+
+def unknown_causes(test: TestFacts) -> Iterator[tuple[str, str]]:
+    """Yield each reboot from inside a bystander, as something that is not proven. A guest that crashes looks alike."""
+    if begin_of_faults(test) is None or not strings(test.scene.get("nodes")):
+        return
+    for sid in _bystanders(test):
+        if history.reboots(test, sid):
+            why = f"it rebooted from inside during {test.id}; that counts as its owners' doing, so ask them or its log"
+            yield f"why {sid} rebooted", why
+
+
 def begin_of_faults(test: TestFacts) -> int | None:
     """Return when the first fault was injected (mono ns) that was no short trial; None if there was none."""
     return min((fault.before for fault in test.faults if fault.before is not None and not fault.trial), default=None)

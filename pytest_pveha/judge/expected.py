@@ -23,3 +23,8 @@ def each_once(rows: Iterable[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
     for row in rows:
         first.setdefault(tuple(text(row.get(key)) for key in ("condition", "outcome", "saw")), row)
     return list(first.values())
+
+
+def ended_by(row: Mapping[str, Any], error: str) -> bool:
+    """Return whether a test's error is about that expectation."""
+    return error.startswith(f"{text(row.get('condition'))}: ") and error.endswith(text(row.get("saw")))

@@ -14,7 +14,7 @@ from typing import Any, Final
 from pytest_pveha.judge import always
 from pytest_pveha.judge.claims import ClaimVerdict, evaluate
 from pytest_pveha.judge.coverage import Coverage, coverage
-from pytest_pveha.judge.expected import each_once, in_words
+from pytest_pveha.judge.expected import each_once, ended_by, in_words
 from pytest_pveha.judge.phases import Phase, phases
 from pytest_pveha.judge.records import (
     SECOND,
@@ -79,6 +79,9 @@ _SCOPE: Final = "not applicable: "
 
 _SELF_HEAL_TIME: Final = 300 * SECOND
 """How long a node may take to undo a fault by itself (ns): it asks a BMC up to three times."""
+
+_VIOLATIONS: Final = "violations"
+"""The measure that counts audits which found harm."""
 
 _NOT_RUN: Final = ("Skipped", "Interrupted", "KeyboardInterrupt", "StopAsked")
 
@@ -233,6 +236,7 @@ def judge(lines: Sequence[Line]) -> Verdict:
         *((test.id, test.reason) for test in tests if test.verdict == "not proven"),
         *unwatched.items(),
         *_not_there(facts),
+        *(row for test in facts.tests.values() for row in always.unknown_causes(test)),
         *left_out,
     ]
     return Verdict(
@@ -405,8 +409,13 @@ def _judged(test: TestFacts, *, rules: bool) -> TestVerdict:
     claims = tuple(evaluate(test, claim) for claim in test.claims)
     always_claimed = tuple(always.judged(test)) if rules else ()
     broken = [claim for claim in always_claimed if claim.verdict != "accepted"]
-    if _audit_findings(test):  # these say the same, and more
+    missed_claims = [claim for claim in claims if claim.verdict not in ("accepted", "not proven")]
+    if audited := {verdict for verdict, _ in _audit_findings(test)}:  # these say the same, and more
         broken = [claim for claim in broken if claim.measure != always.harm_found_by_audits.__name__]
+        missed_claims = [
+            claim for claim in missed_claims if claim.measure != _VIOLATIONS or claim.verdict not in audited
+        ]
+    broken = always.without_echoes(broken)
     first_of_rule = {claim.measure: claim for claim in reversed(broken) if always.is_cause(claim)}
     causes = [claim for claim in broken if claim in first_of_rule.values()]  # more would crowd out what led to them
     findings = [
@@ -416,7 +425,7 @@ def _judged(test: TestFacts, *, rules: bool) -> TestVerdict:
         *(finding for fault in test.faults for finding in _effect_findings(test, fault)),
         *_expect_findings(test),
         *_audit_findings(test),
-        *((claim.verdict, claim.reason) for claim in claims if claim.verdict not in ("accepted", "not proven")),
+        *((claim.verdict, claim.reason) for claim in missed_claims),
         *(
             ("inconclusive", f"the journal's {line}, so something that the test observed is unknown")
             for line in test.spoilt
@@ -462,8 +471,8 @@ def _out_of_scope(test: TestFacts) -> str | None:
 
 
 def _sentence(reasons: Sequence[str]) -> str:
-    shown = "; ".join(dict.fromkeys(reasons[:3]))
-    return shown + (f"; and {len(reasons) - 3} more" if len(reasons) > 3 else "")
+    reasons = list(dict.fromkeys(reasons))
+    return "; ".join(reasons[:3]) + (f"; and {len(reasons) - 3} more" if len(reasons) > 3 else "")
 
 
 def _accepted(claims: Iterable[ClaimVerdict]) -> str:
@@ -502,6 +511,8 @@ def _close_finding(test: TestFacts, close: dict[str, Any]) -> list[Finding]:
         return [("dirty", reason)]
     if outcome == "interrupted":
         return [("not proven", f"interrupted: {reason}")]
+    if error == "CantTell" and any(ended_by(row, reason) for row in _missed(test) if row.get("outcome") != "not_met"):
+        return []  # the expectation says the same
     if error in _BY_ERROR:
         return [(_BY_ERROR[error], reason.removeprefix("not proven: "))]
     if outcome == "skipped":
@@ -568,13 +579,18 @@ def _effect_findings(test: TestFacts, fault: Fault) -> list[Finding]:
     return []
 
 
+def _missed(test: TestFacts) -> list[dict[str, Any]]:
+    """Return the expectations that weren't met. Those about a topic count only for tests that claim it (``unmet``)."""
+    return [row for row in test.expects if not text(row.get("topic")) and row.get("outcome") not in ("met", NOT_THERE)]
+
+
 def _expect_findings(test: TestFacts) -> list[Finding]:
-    """Return the findings about expectations. Those about a topic count only for tests that claim it; see ``unmet``."""
-    missed = [
-        row for row in test.expects if not text(row.get("topic")) and row.get("outcome") not in ("met", NOT_THERE)
-    ]
+    """Return the findings about expectations, without the one that is the test's own error."""
+    errors = [text(close.get("reason")) for close in test.closes if close.get("error") == "NotMet"]
     return [
-        ("rejected" if row.get("outcome") == "not_met" else "inconclusive", in_words(row)) for row in each_once(missed)
+        ("rejected" if row.get("outcome") == "not_met" else "inconclusive", in_words(row))
+        for row in each_once(_missed(test))
+        if not any(ended_by(row, error) for error in errors)
     ]
 
 

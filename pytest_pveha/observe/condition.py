@@ -123,7 +123,7 @@ def _wait_until(
         if answer.verdict == "no":
             low = asked
         if answer.final:
-            raise NotMet(f"{condition.name}: it will not be, so it is waited for no longer: {answer.saw}", answer.saw)
+            raise NotMet(f"{condition.name}: that can no longer happen: {answer.saw}", answer.saw)
         if answered >= end:
             break
         if not condition.closely and answered - observer.looked >= UNSEEN:

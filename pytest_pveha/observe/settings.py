@@ -21,6 +21,7 @@ NOTHING = "nothing"
 CLEAN, UNCLEAN = "all active+clean", "not all active+clean"
 
 RULES = "HA rules"
+_OSDS = "Ceph OSDs"
 _OURS = "ours on "
 _RULE, RESOURCE = "HA rule ", "HA resource "
 _OF_RULES = (_RULE, "HA group ", RESOURCE)
@@ -64,7 +65,7 @@ def of_the_cluster(observer: Observer) -> dict[str, str]:
             settings["Ceph mons in quorum"] = _list(status.quorum)
         except SiteError:
             settings |= dict.fromkeys(("Ceph flags", "Ceph placement groups", "Ceph mons in quorum"), UNKNOWN)
-        settings["Ceph OSDs"] = _osds(observer)
+        settings[_OSDS] = _osds(observer)
     return settings
 
 
@@ -136,7 +137,25 @@ def by_others(found: Mapping[str, str], now: Mapping[str, str], requested: Colle
 
 
 def _rows(found: Mapping[str, str], now: Mapping[str, str], keys: Iterable[str]) -> list[str]:
-    return [f"{key}: {found.get(key, 'absent')} → {now.get(key, 'absent')}" for key in sorted(keys)]
+    return [_row(key, found.get(key, "absent"), now.get(key, "absent")) for key in sorted(keys)]
+
+
+def _row(key: str, before: str, after: str) -> str:
+    if key == _OSDS and UNKNOWN not in (before, after):
+        was, is_ = (_of_osds(text) for text in (before, after))
+        names = [name for name in {**was, **is_} if was.get(name) != is_.get(name)]
+        rows = [f"osd.{name}: {was.get(name, 'absent')} → {is_.get(name, 'absent')}" for name in names]
+        return f"{key}: {', '.join(rows)}"
+    return f"{key}: {before} → {after}"
+
+
+def _of_osds(text: str) -> dict[str, str]:
+    """Return each OSD's state in ``_osds``'s text, with its reweight unless that is 1."""
+    rows = (row.split() for row in text.split(BETWEEN))
+    states = ((words[0], words[1], words[2]) for words in rows if len(words) == 3)
+    return {
+        name: up + {"1": "", "0": " and out"}.get(weight, f" with reweight {weight}") for name, up, weight in states
+    }
 
 
 def _differing(found: Mapping[str, str], now: Mapping[str, str]) -> set[str]:

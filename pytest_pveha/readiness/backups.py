@@ -71,7 +71,10 @@ def _verified(observer: Observer) -> Answer:
     backups, newest = _newest(observer)
     mine = [newest[guest.sid] for guest in protected(observer) if guest.sid in newest]
     wrong = [
-        f"{backup.sid} {backup.verification or 'never verified'}" for backup in mine if backup.verification != "ok"
+        f"the newest backup of {backup.sid} "
+        + (f"{backup.verification} its verification" if backup.verification else "was never verified")
+        for backup in mine
+        if backup.verification != "ok"
     ]
     if wrong:
         return no("; ".join(wrong))

@@ -143,7 +143,8 @@ def _mon_hosts(observer: Observer) -> Answer:
         return cant_tell("Ceph lists no mon")
     count = sum(len(mons) for mons in placed.values())
     if count < 3:
-        return no(f"{count} mons: without one of them there is no quorum; create three, each on its own host")
+        few = "1 mon: without it" if count == 1 else f"{count} mons: without one of them"
+        return no(f"{few} there is no quorum; create three, each on its own host")
     if doubled := [f"{len(mons)} on {host}" for host, mons in sorted(placed.items()) if len(mons) > 1]:
         return no(f"{count} mons, of which {', '.join(doubled)}")
     return yes(f"{count} mons, each on its own host: {', '.join(sorted(placed))}")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from pytest_pveha.record.journal import Line
@@ -13,7 +13,7 @@ from pytest_pveha.report.summary import summarise
 _COLUMN = 13
 _SHOWN = 5
 _OPEN = 8
-_REPAIRED = 2
+_REPAIRED = 3
 
 
 def summary_lines(verdict: Mapping[str, Any], environment: Mapping[str, Any] | None = None) -> list[str]:
@@ -28,8 +28,7 @@ def summary_lines(verdict: Mapping[str, Any], environment: Mapping[str, Any] | N
     if short.open:
         lines += ["failed or not proven, and what to do:", *(f"  {item}" for item in short.open)]
     if short.repaired:
-        more = len(short.repaired) - _REPAIRED
-        lines.append(f"repaired by the run: {'; '.join(short.repaired[:_REPAIRED])}{f'; and {more} more' * (more > 0)}")
+        lines.append(f"repaired by the run: {_each_kind(short.repaired)}")
     if short.since is not None:
         lines += [f"{short.since.sentence}.", *([f"  {short.since.changes}."] if short.since.changes else [])]
     shouted = short.verdict.upper()
@@ -138,6 +137,17 @@ def _test(test: Mapping[str, Any]) -> Iterator[str]:
     if repaired := test.get("repaired"):  # verdicts of earlier versions lack it
         more = f"; and {len(repaired) - _SHOWN} more, see verdict.json" if len(repaired) > _SHOWN else ""
         yield _row("", f"repaired by the run: {'; '.join(repaired[:_SHOWN])}{more}")
+
+
+def _each_kind(repairs: Sequence[str]) -> str:
+    """Return one repair of each kind, the rarest first: dozens of guests that go home must not hide another repair."""
+    kinds: dict[str, list[str]] = {}
+    for repair in repairs:
+        kinds.setdefault(words.without_numbers(repair), []).append(repair)
+    shown = sorted(kinds.values(), key=len)[:_REPAIRED]
+    told = [first + f" (and {len(others)} like it)" * bool(others) for first, *others in shown]
+    more = len(repairs) - sum(map(len, shown))
+    return "; ".join(told) + f"; and {more} more" * bool(more)
 
 
 def _claim(claim: Mapping[str, Any]) -> str:

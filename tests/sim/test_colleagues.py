@@ -33,13 +33,12 @@ ADMINISTRATORS = ("types_qm_set", "clicks", "backs_up", "moves_a_guest", "create
             ADMINISTRATORS,
             (r"vm:\d+: cores is new \(none → \d\) \(root@pam\)", r"guest vm:10\d: running@pve\d → running@pve\d"),
         ),
-        pytest.param(("vm_reboots_itself", "container_reboots_itself"), (), marks=pytest.mark.proof),
         (("vms_power_themselves_off", "container_reboots_itself"), (r"guest vm:20\d: running@pve\d → stopped@",)),
         pytest.param(
             ("containers_power_themselves_off",), (r"guest ct:22\d: running@pve\d → stopped@",), marks=pytest.mark.slow
         ),
     ],
-    ids=["administrators", "guests-reboot", "guests-power-off", "containers-power-off"],
+    ids=["administrators", "guests-power-off", "containers-power-off"],
 )
 def test_their_work_is_no_harm(names: tuple[str, ...], told: tuple[str, ...]) -> None:
     """What Proxmox VE logs explains backups, edits, new guests, migrations and reboots. Nothing is undone."""
@@ -53,6 +52,19 @@ def test_their_work_is_no_harm(names: tuple[str, ...], told: tuple[str, ...]) ->
     surroundings = "\n".join(outcome.verdict["left"]["surroundings"])
     for words in told:
         assert re.search(words, surroundings), surroundings
+
+
+@pytest.mark.proof
+def test_a_reboot_from_inside_is_no_harm_but_is_listed() -> None:
+    """A canary writes again after it. Nobody sees why the guests rebooted, so that is not proven."""
+    guests = [{**guest, "canary": True} for guest in GUESTS]
+    with whole_run.place() as here:
+        defects = [colleagues.planted(here.folder, "vm_reboots_itself", "container_reboots_itself")]
+        inventory = here.inventory({"guests": guests}, canaries=True, guests=OTHERS, boot_seconds=40, defects=defects)
+        outcome = whole_run.run(inventory, here, "-k", "other-1", suites=SUITE)
+    assert outcome.exit_code == 0, outcome.output
+    listed = [row["id"] for row in outcome.verdict["not_proven"] if row["id"].endswith(" rebooted")]
+    assert [re.sub(r"\d+", "N", name) for name in listed] == ["why ct:N rebooted", "why vm:N rebooted"]
 
 
 @pytest.mark.slow

@@ -387,6 +387,7 @@ def test_a_guest_without_ha_runs_on_one_node_too() -> None:
     twice = [*runs("vm:107", "pve2", -20), *runs("vm:107", "pve1", 420, 480)]
     assert "runs on two nodes of vm:107 is 1" in beside(*twice)["reason"]
     assert "runs on two nodes of vm:107 is 1" in beside(*twice, tasks=[task("qmigrate", "107", 300, 310)])["reason"]
+    assert "bystanders" not in beside(*twice)["reason"]  # the end of the second process is no news
     assert beside(*twice, tasks=[task("qmigrate", "107", 415, 485)])["verdict"] == "accepted"
 
 

@@ -327,6 +327,29 @@ def test_violations_count_named_audits_that_are_missing_as_open() -> None:
     assert "violations of cluster is 0 to 1" in reason
 
 
+@pytest.mark.parametrize(
+    ("outcome", "error", "said", "verdict"),
+    [
+        ("not_met", "NotMet", "it is back: that can no longer happen: it is gone", "rejected"),
+        ("cant_tell", "CantTell", "it is back: not within 240 s; last seen: it is gone", "inconclusive"),
+    ],
+)
+def test_an_expectation_that_ends_the_test_is_named_once(outcome: str, error: str, said: str, verdict: str) -> None:
+    """The journal has it twice: as an expectation, and as the test's error."""
+    entries = changed(accepted_run(), "expect", condition="it is back", outcome=outcome, saw="it is gone")
+    word, reason = the_test(judged(changed(entries, "test.close", outcome="failed", error=error, reason=said)))
+    assert (word, reason.count("it is back"), error in reason) == (verdict, 1, False)
+
+
+def test_an_audit_that_found_harm_is_not_counted_again() -> None:
+    """The claim about it is still rejected."""
+    entry = claim("violations", "cluster", "none", None, "count")
+    verdict = judged(changed(with_claim(entry), "audit", answer="no", saw="a disk failed"))
+    word, reason = the_test(verdict)
+    assert (word, "a disk failed" in reason, "violations" in reason) == ("rejected", True, False)
+    assert [one.verdict for one in verdict.tests[-1].claims if one.measure == "violations"] == ["rejected"]
+
+
 def test_the_worst_finding_decides() -> None:
     """Dirty before rejected before invalid before inconclusive before not proven."""
     entries = changed(accepted_run(), "fault.effect", answer="no")

@@ -88,7 +88,7 @@ def test_what_will_not_be_is_waited_for_no_longer() -> None:
     """It fails at once, with the reason, where it would else be waited for for 20 minutes."""
     here = observer("started", [ABORTED])
     begin = here.site.clock.now().mono
-    with pytest.raises(NotMet, match=r"waited for no longer: .*migration aborted"):
+    with pytest.raises(NotMet, match=r"can no longer happen: .*migration aborted"):
         wait_until(arrival(), 1200, here)
     assert here.site.clock.now().mono == begin
 

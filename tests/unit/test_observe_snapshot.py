@@ -14,6 +14,7 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError, Unreachable
 from pytest_pveha.observe import snapshot
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.settings import changed
 from pytest_pveha.observe.snapshot import Snapshot, differences, patiently, surroundings
 
 FOUND = Snapshot(
@@ -238,3 +239,11 @@ def test_what_other_people_do_is_told_and_is_no_damage(now: dict[str, Any], told
 def test_what_nobody_asked_for_is_damage(now: dict[str, Any], requested: tuple[str, ...]) -> None:
     """What HA or we did must be as it was found."""
     assert differences(LIVING, replace(LIVING, **now), requested) != []
+
+
+def test_only_the_osds_that_differ_are_named() -> None:
+    """A site may have hundreds."""
+    found, now = {"Ceph OSDs": "0 up 1; 1 up 1; 2 up 1; 3 up 1"}, {"Ceph OSDs": "0 up 1; 1 down 0; 2 up 0.5"}
+    assert changed(found, now) == [
+        "Ceph OSDs: osd.1: up → down and out, osd.2: up → up with reweight 0.5, osd.3: up → absent"
+    ]

@@ -223,7 +223,7 @@ MAPS = ("osd dump", "osd tree", "osd crush rule dump", "pg dump pgs_brief", "osd
         ),
         ("ceph-copies", each("osd dump", "pools", min_size=1), "vmdata: size 3, min_size 1"),
         ("ceph-copies", each("osd dump", "pools", size=1, min_size=1), "vmdata: size 1, min_size 1"),
-        ("ceph-mons", put("/nodes/ceph1/ceph/mon", [{"name": "a", "host": "ceph1"}]), "1 mons: without one of them"),
+        ("ceph-mons", put("/nodes/ceph1/ceph/mon", [{"name": "a", "host": "ceph1"}]), "1 mon: without it"),
         (
             "ceph-mons",
             put(

@@ -19,7 +19,7 @@ from pytest_pveha.report.terminal import by_hand, detail_lines, summary_lines
 def test_the_summary_is_short_and_ends_with_the_verdict() -> None:
     """It names the run, the open points and the repairs, and ends with the verdict and its explanation."""
     verdict, _, environment = samples.run(rejected=True)
-    verdict["tests"][1]["repaired"] = [f"vm:10{n} was moved" for n in range(4)]
+    verdict["tests"][1]["repaired"] = [*(f"vm:10{n} was moved" for n in range(4)), "pve3 was switched on"]
     assert summary_lines(verdict, {**environment, "ticket": "CHG-7"}) == [
         "sim-3node (SIMULATED): run 7f3a90c2d1, 2 January 2026, 08:00:00 UTC, 41 min 12 s, change ticket CHG-7",
         "failed or not proven, and what to do:",
@@ -27,7 +27,7 @@ def test_the_summary_is_short_and_ends_with_the_verdict() -> None:
         "the longest phase in the test's details: fencing, the guest's start, or its application.",
         "  1 test not selected: left out by the scope one-per-role. Run them too, without -k and paths.",
         "  1 of 2 combinations of fault and target were never proven. Run with --pveha-scope all.",
-        "repaired by the run: vm:100 was moved; vm:101 was moved; and 2 more",
+        "repaired by the run: pve3 was switched on; vm:100 was moved (and 3 like it)",
         "verdict: REJECTED (SIMULATED). 1 of 2 tests failed: recovery time of mail more than 10 min, objective at most "
         "4 min.",
     ]

@@ -49,7 +49,7 @@ def backup_unverified(site: Site) -> None:
         Catch(
             "suites/readiness/test_readiness.py::test_backups_are_ready[backups-verified]",
             "rejected",
-            "vm:101 failed",
+            "the newest backup of vm:101 failed its verification",
             site="backups",
         ),
     ],

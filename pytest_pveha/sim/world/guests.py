@@ -154,6 +154,7 @@ class GuestActs:
             return
         process = guest.processes[node.name]
         self.fall_silent(guest, process)
+        self._canaries.ended(guest, process, clean=True)
         process.agent_up, process.booted_at = False, self._world.timeline.now
         boot = guest.spec.boot_seconds
         self._world.timeline.after(boot * _AGENT, lambda: self._agent(guest, process), "the agent answers")
