@@ -258,6 +258,8 @@ def _causes(tests: Iterable[Mapping[str, Any]], verdict: str, names: Mapping[str
 def _claim(claim: Mapping[str, Any], names: Mapping[str, str]) -> str:
     """Return a claim in words: ``recovery time of shop-web 10 min 12 s, objective at most 5 min``."""
     of = "" if claim["subject"] == "cluster" else f" of {names.get(claim['subject'], claim['subject'])}"
+    if claim["verdict"] == "inconclusive":  # its middle may look as if it met the objective, or missed it
+        claim = {**claim, "value": None}
     return f"{words.measure(claim['measure'])}{of} {figure(claim)}, objective {objective(claim)}"
 
 

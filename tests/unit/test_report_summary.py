@@ -68,6 +68,17 @@ def test_an_accepted_run_says_how_much_of_it_there_was() -> None:
     assert summary(samples.run()[0]).sentence == "Both tests met their objectives; 1 test was left out."
 
 
+def test_an_inconclusive_value_is_told_by_its_bounds() -> None:
+    """Its middle would seem to meet the objective."""
+    verdict = samples.run(rejected=True)[0]
+    (test,) = (test for test in verdict["tests"] if test["verdict"] == "rejected")
+    claim = test["claims"][0] | {"value": 230.0, "low": 200.0, "high": 260.0}
+    claim |= {"op": "at_most", "verdict": "inconclusive"}
+    test |= {"verdict": "inconclusive", "claims": [claim], "reason": f"recovery_time of {claim['subject']} is 230 s"}
+    verdict["verdict"] = "inconclusive"
+    assert summary(verdict).sentence.endswith(" 3 min 20 s to 4 min 20 s, objective at most 4 min.")
+
+
 def test_a_rejected_run_names_the_cause_in_words_and_figures() -> None:
     """The cause is the worst claim of the measure that failed first, with the guest's name and readable units."""
     short = summary(samples.run(rejected=True)[0])
