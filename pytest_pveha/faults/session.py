@@ -264,9 +264,9 @@ def heal(fault: Fault, name: str, observer: Observer, keeping: Keeping) -> list[
     clock = observer.site.clock
     with clock.shielded(), observer.undeterred():
         observer.write("fault.heal", {"fault": name})
-        last = ""
         patience = clock.deadline(HEAL_PATIENCE)
         while True:
+            last = ""
             try:
                 fault.heal(observer)
             except Unnamed as error:  # trying again doesn't help
