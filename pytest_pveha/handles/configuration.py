@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
@@ -85,7 +85,9 @@ _LOGS = (_lines(f"{_LOG}.1"), _lines(_LOG))
 _CLUSTER_LOG = printed("cat", f"{_ROOT}/.clusterlog")
 """The last 50 messages of all nodes. They outlive a node whose own journal wasn't on its disk yet."""
 _SET = re.compile(r"update VM ([0-9]+): (.*)")
-_OPTIONS = re.compile(r"(?:^| )-(?:delete ([\w,]+)|(\w+))")
+_OPTIONS = re.compile(r"(?:^| )-(?:(?:delete|revert) ([\w,]+)|(\w+))")
+_SAME_REQUEST = 2.0
+"""Seconds between the lines of one request in the access log and in the cluster's log. Both count whole seconds."""
 _LOGGED = re.compile(rf"^([0-9.]+) \S+ qm(?:\[[0-9]+\])?: <(\S+)> {_SET.pattern}")
 
 
@@ -239,6 +241,23 @@ def writes(node: Node, since: float, deadline: Deadline) -> list[Write]:
     with suppress(SiteError):
         found += _logged(answers.of(_CLUSTER_LOG))
     return [write for write in found if write.at >= since]
+
+
+def itemised(writes: Sequence[Write]) -> list[Write]:
+    """Return the writes without requests of which a log line says which settings they changed.
+
+    The access log has only a request's path, which would explain any change of that guest.
+    """
+    named = [write for write in writes if write.items]
+
+    def is_named(request: Write) -> bool:
+        vm = re.fullmatch(r"/nodes/[^/]+(/qemu/[0-9]+/config)", request.path)
+        return vm is not None and any(
+            line.path.endswith(vm[1]) and line.who == request.who and abs(line.at - request.at) <= _SAME_REQUEST
+            for line in named
+        )
+
+    return [write for write in writes if write.items or not is_named(write)]
 
 
 def _logged(text: str) -> Iterator[Write]:

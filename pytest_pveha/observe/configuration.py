@@ -43,6 +43,9 @@ _TASKS = re.compile(
 )
 """Tasks that change the configuration of the guest that they name."""
 
+_SET_ALONG = frozenset({"boot", "bootdisk", "machine", "vmgenid", "smbios1"})
+"""Settings that Proxmox VE may change together with others, such as the boot order for a new disk."""
+
 _GUEST_PATH = r"/nodes/[^/]+/(?:qemu|lxc)(?:/{vmid}(?:/(?!status/|agent/|vncproxy|termproxy|spiceproxy|migrate).*|)|)"
 """API paths that change or remove a guest. Without a number a guest is created or restored."""
 _GUEST_FIREWALL = r"/nodes/[^/]+/(?:qemu|lxc)(?:/{vmid}/firewall/.*|/{vmid}|/[0-9]+/clone|)"
@@ -194,7 +197,7 @@ def writes(observer: Observer, since: float) -> list[configuration.Write]:
     for node in site.nodes:
         with suppress(SiteError):
             found += configuration.writes(node, since - SLACK, site.clock.deadline(READING))
-    return found
+    return configuration.itemised(found)
 
 
 def by_whom(observer: Observer, since: float, differing: Iterable[Change]) -> dict[Change, str]:
@@ -254,7 +257,7 @@ def _about(write: configuration.Write, item: str) -> bool:
     """Whether the request may have changed that setting. A disk that is taken away becomes another's: ``unused0``."""
     item = item.removesuffix(OPTIONS)
     disks = any(map(DISK.fullmatch, write.items))
-    return not write.items or item in write.items or (disks and DISK.fullmatch(item) is not None)
+    return not write.items or item in write.items | _SET_ALONG or (disks and DISK.fullmatch(item) is not None)
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from copy import deepcopy
+from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any, cast
 
@@ -248,6 +249,14 @@ def test_what_was_typed_is_in_the_journal_and_the_clusters_log(log: str, more: l
 
     typed = Write("root@pam", 10.5, "/nodes/localhost/qemu/101/config", frozenset({"memory", "net1", "cpu"}))
     assert files.writes(cast("Node", Shell()), 5.0, LiveClock().deadline(1)) == [typed, *more]
+
+
+def test_a_request_explains_only_the_settings_that_its_log_line_names() -> None:
+    """A request without such a line, as for a container, may have changed any."""
+    line = Write("eve@pam", 20.0, "/nodes/localhost/qemu/102/config", frozenset({"description"}))
+    same = Write("eve@pam", 21.0, "/nodes/n1/qemu/102/config")
+    others = [replace(same, at=30.0), replace(same, who="jo@pam"), replace(same, path="/nodes/n1/qemu/1102/config")]
+    assert files.itemised([same, *others, line]) == [*others, line]
 
 
 @pytest.mark.parametrize(
