@@ -556,8 +556,8 @@ class IpmiBmc:
 
     def _unreachable(self, call: _Call) -> Unreachable:
         return Unreachable(
-            f"BMC {self._address}:{self._port} gave no answer before the deadline: it has no power or network, or IPMI "
-            f"over LAN is switched off in it; check its cable, address and IPMI setting{self._after(call)}"
+            f"BMC {self._address}:{self._port} gave no answer before the deadline: it has no power or network, is very "
+            f"slow, or has IPMI over LAN switched off; check its cable, address and IPMI setting{self._after(call)}"
         )
 
     def _helper_died(self, call: _Call) -> ProtocolError:

@@ -9,7 +9,7 @@ from typing import Any
 
 from pytest_pveha.sim.servers.api_cluster import DISK, node_entry, used
 from pytest_pveha.sim.servers.api_registry import AUDIT, PARAMETERS, ApiError, Call, route
-from pytest_pveha.sim.servers.facts import DESCRIPTIONS, KERNEL, KERNEL_BUILD, Facts, clock_text, digest
+from pytest_pveha.sim.servers.facts import CPUS, DESCRIPTIONS, KERNEL, KERNEL_BUILD, Facts, clock_text, digest
 
 _FLAGS = "fpu vme de pse tsc msr pae mce cx8 apic sep mtrr pge mca cmov pni aes avx avx2"
 
@@ -32,8 +32,8 @@ def node_status(call: Call, node: str) -> dict[str, Any]:
         "boot-info": {"mode": "efi", "secureboot": 0},
         "cpu": 0.05,
         "cpuinfo": {
-            "cores": 8,
-            "cpus": 8,
+            "cores": CPUS,
+            "cpus": CPUS,
             "flags": facts.world.points.ask("processor_flags", _FLAGS, facts.node),
             "hvm": "1",
             "mhz": "2300.000",

@@ -20,6 +20,7 @@ from pytest_pveha.sim.world.view import ClusterView
 from pytest_pveha.sim.world.world import World
 
 REPOSITORY_ID = "ee7bad0a"
+CPUS = 8
 KERNEL = "6.17.2-1-pve"
 KERNEL_BUILD = "#1 SMP PREEMPT_DYNAMIC PMX 6.17.2-1 (2025-10-21T11:55Z)"
 DESCRIPTIONS = {

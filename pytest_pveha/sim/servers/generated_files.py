@@ -9,7 +9,7 @@ from functools import partial
 
 from pytest_pveha.sim.servers import mounts
 from pytest_pveha.sim.servers.accounts import FILES as ACCOUNTS
-from pytest_pveha.sim.servers.facts import KERNEL, KERNEL_BUILD, Facts, digest
+from pytest_pveha.sim.servers.facts import CPUS, KERNEL, KERNEL_BUILD, Facts, digest
 from pytest_pveha.sim.servers.links import FOLDER, bonding
 from pytest_pveha.sim.servers.storage_facts import TYPES, configured
 from pytest_pveha.sim.world.model import Node
@@ -89,6 +89,7 @@ def _always(facts: Facts) -> dict[str, Callable[[], str]]:
     ahead = ask("hardware_clock", 0.0, facts.node)
     return {
         **{f"/boot/vmlinuz-{kernel}": partial(str, "") for kernel in kernels},
+        **{f"/sys/devices/system/cpu/cpu{number}": partial(str, "") for number in range(CPUS)},
         "/sys/class/rtc/rtc0/since_epoch": lambda: f"{int(facts.now + ahead)}\n",
         "/proc/sys/kernel/random/boot_id": lambda: f"{facts.node.boot_id}\n",
         "/proc/uptime": lambda: f"{facts.uptime():.2f} {facts.uptime() * 8:.2f}\n",
