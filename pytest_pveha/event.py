@@ -71,6 +71,7 @@ def _happen(kind: Event, play: Callable[..., Any], request: pytest.FixtureReques
                 given = {"run": scenario, "faults": Faults(scenario)}
                 arguments = {name: given[name] for name in GIVEN if name in signature(play).parameters}
                 now.result = play(**values, **arguments)
+                scenario.before_claims()
             except BaseException as error:
                 now.error = error
             now.error = finish(run, now.error)

@@ -125,8 +125,10 @@ class Injection:
         news = fault.causes().made_on(victims, majority=majority, changes=changes, ids=self._node_ids())
         self._watch.for_every_rule()
         may_reset = fault.may_reset or bool(fault.reach.nodes) or fault.reach.site_wide
-        with self._watch.closely(victims), self.explained.by_fault(news, may_reset=may_reset):
+        with self._watch.closely(victims) as longer, self.explained.by_fault(news, may_reset=may_reset):
             try:
+                if longer:  # the survey must be fresh
+                    self._interlock(fault.reach, standing)
                 if fault.family in CUTS and (len(fault.reach.nodes) > 1 or fault.reach.site_wide):
                     self._try_first(trial or make, f"{name}-trial", unattended=fault.reach.quorum.intended)
                     self._interlock(fault.reach, self._session.standing)  # the trial took minutes

@@ -98,7 +98,7 @@ class Scenario:
             observer, self._watch, self._session, keeping, allow, interlock, announce, self._examine_guests
         )
         self._not_the_same: dict[str, Answer] = {}
-        self._claims = Claims(observer, begin=self._watch.mark)
+        self._claims = Claims(observer, begin=self.before_claims)
         self._held = ExitStack()
 
     @property
@@ -320,6 +320,10 @@ class Scenario:
     ) -> None:
         """Claim that the measure meets the objective, for each of its guests. The judge decides when the test ends."""
         self._claims.claim(measure, at_most=at_most, at_least=at_least, none=none)
+
+    def before_claims(self) -> None:
+        """End the time of which claims compare the guests' answers, once there are enough of them."""
+        self._watch.time_enough_answers()
 
     def _write_audit(self, name: str, answer: Answer) -> None:
         self._observer.write("audit", {"audit": name, "answer": answer.verdict, "saw": answer.saw})

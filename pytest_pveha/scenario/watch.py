@@ -12,6 +12,7 @@ from pytest_pveha.handles.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.judge.measures.slowness import ENOUGH
 from pytest_pveha.observe.answer import Answer
+from pytest_pveha.observe.answer_times import AnswerTimes
 from pytest_pveha.observe.arbiters import MonWitness
 from pytest_pveha.observe.audits import CLUSTER
 from pytest_pveha.observe.canary_writes import Ledger
@@ -37,6 +38,12 @@ SPARE = 2
 AGAIN = 2.0
 """Seconds before a later fault of the same test, in which the probes become fast again."""
 
+LONGER = 100.0
+"""Most seconds for timing more answers, before a fault and after it."""
+
+TOLD = 0.1
+"""Seconds in which a sampler in another process has told how long the answers took."""
+
 CATCH_UP = 10.0
 """Seconds in which every probe is asked again."""
 
@@ -53,7 +60,10 @@ class Watch:
         """``before`` is the site as it is before the test. Without ``addresses`` no guest is followed to a new one."""
         site = observer.site
         self._observer = observer
-        self._sampler = sampler(site.clock, observer.write, site.probes_per_second)
+        self._times = AnswerTimes(observer.write)
+        self._timed: set[str] = set()
+        """The guests that the test watches itself."""
+        self._sampler = sampler(site.clock, self._times.write, site.probes_per_second)
         self._slow_probes = SlowProbes(observer)
         self._witnesses: list[Witness | CephWitness | MonWitness] = []
         self._before, self._objectives = before, objectives
@@ -63,7 +73,7 @@ class Watch:
         self._new_addresses: NewAddresses | None = None
         self._tasks = ClusterTasks(observer)
         self._all_canaries = False
-        self._has_baseline = False
+        self._has_baseline = self._broken = False
         self._writing_since: int | None = None
         """When the last canary that the test watches began to write (mono ns)."""
         self._depth = 0
@@ -86,6 +96,7 @@ class Watch:
                 nodes = [subject] if isinstance(subject, Node) else list(subject)
                 probes += [probe for node in nodes for probe in _node_probes(node)]
         self._sampler.watch([*(probe for guest in guests for probe in _guest_probes(guest)), *probes])
+        self._timed.update(guest.sid for guest in guests)
         if self.ledger.start(guests):
             self._writing_since = self._observer.site.clock.now().mono
         self._slow_probes.watch(probe for guest in guests for probe in slow_probes(self._observer, guest))
@@ -169,6 +180,26 @@ class Watch:
         """Write how long the answers took so far: what follows is measured by itself."""
         self._sampler.mark()
 
+    def time_enough_answers(self) -> bool:
+        """Mark, and go on probing while the times of a watched guest vary too much to be compared.
+
+        Returns whether that took longer. It never does while a fault is in force, or if the test breaks nothing.
+        """
+        clock, longer = self._observer.site.clock, False
+        until = clock.deadline(LONGER)
+        self.mark()
+        while self._has_baseline and self._timed and not self._broken and not until.expired():
+            if not clock.simulated:
+                clock.sleep(TOLD)
+            if not self._times.vary(self._timed):
+                break
+            longer = True
+            with self.fast():
+                clock.sleep(AGAIN)
+                self._observer.look()
+            self.mark()
+        return longer
+
     @contextmanager
     def fast(self) -> Iterator[None]:
         """While open, probe as fast as a fault needs it. Returns to the slow pace when the outermost one closes."""
@@ -191,24 +222,27 @@ class Watch:
             site.clock.sleep_until(self._writing_since + CANARIES_WRITE)
 
     @contextmanager
-    def closely(self, victims: Collection[str]) -> Iterator[None]:
+    def closely(self, victims: Collection[str]) -> Iterator[bool]:
         """While open, a fault of these victims is prepared, in force, or being healed.
 
-        Canaries on the victims are read closely until ``calmly``; all canaries if the test watches Ceph, for the disks
-        of all guests lie on all of it.
+        Yields whether the baseline took longer than a few seconds. Canaries on the victims are read closely until
+        ``calmly``; all canaries if the test watches Ceph, for the disks of all guests lie on all of it.
         """
-        outermost = not self._depth
+        outermost, longer = not self._depth, False
         self.ledger.closely(() if self._all_canaries else victims)
         try:
             with self.fast():
                 if outermost:  # else the probes have been fast for long
                     self.take_baseline()
-                    self.mark()
-                yield
+                    longer = self.time_enough_answers()
+                    self._broken = True
+                yield longer
         finally:
             self.ledger.calmly()
             if outermost:
+                self._times.afresh(self._observer.site.clock.now().mono)
                 self.mark()
+                self._broken = False
 
     def stop(self) -> None:
         """Write the last answers, and stop watching. An error of one does not keep the others from stopping."""

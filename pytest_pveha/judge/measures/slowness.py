@@ -90,17 +90,21 @@ def answer_slowdown(guests: Iterable[HasProbes]) -> Measure:
 
 
 def _middle(stretches: Iterable[Took], whose: str, enough: int) -> tuple[int, int, int]:
-    """Return the median length of the answers (ns): least, most likely, greatest.
+    spread: Counter[int] = Counter()
+    for stretch in stretches:
+        spread.update(stretch.took)
+    if spread.total() < enough:
+        raise Inconclusive(f"{spread.total()} answers of {whose}, {enough} are needed")
+    return median_of(spread)
+
+
+def median_of(spread: Counter[int]) -> tuple[int, int, int]:
+    """Return the median length of the answers (ns): least, most likely, greatest. ``spread`` counts them by step.
 
     Within three standard deviations the true median is between the answers with the ranks (n ∓ 3√n)/2, whatever the
     distribution is.
     """
-    spread: Counter[int] = Counter()
-    for stretch in stretches:
-        spread.update(stretch.took)
-    count = sum(spread.values())
-    if count < enough:
-        raise Inconclusive(f"{count} answers of {whose}, {enough} are needed")
+    count = spread.total()
     off = DEVIATIONS * sqrt(count) / 2
     low, middle, high = (
         _at(spread, rank) for rank in (floor(count / 2 - off), ceil(count / 2), min(count, ceil(count / 2 + off) + 1))

@@ -1,0 +1,47 @@
+"""Whether enough answers of guests were timed to compare them. Times that vary need more than steady ones."""
+
+from __future__ import annotations
+
+import threading
+from collections import Counter, defaultdict
+from collections.abc import Collection
+from typing import Any
+
+from pytest_pveha.judge.measures.slowness import FEW, QUICK, median_of
+from pytest_pveha.record.journal import Write
+
+WIDE = 1.25
+"""The median is known well enough if its upper bound is at most this multiple of the lower one. Two such medians
+show a slowdown to within 25 %, and the default objective is 50 %."""
+
+PLENTY = 400
+"""So many answers are enough however they vary: times between 40 and 200 ms then have such a median."""
+
+
+class AnswerTimes:
+    """Passes the sampler's lines on to the journal, and keeps how long each probe's answers took."""
+
+    def __init__(self, write: Write) -> None:
+        self._write = write
+        self._took: defaultdict[tuple[str, str], Counter[int]] = defaultdict(Counter)
+        self._since = 0
+        self._lock = threading.Lock()
+
+    def write(self, kind: str, data: dict[str, Any]) -> None:
+        """Write the line."""
+        with self._lock:
+            if kind == "took" and data["since"] >= self._since:
+                self._took[data["subject"], data["probe"]].update(dict(data["took"]))
+        self._write(kind, data)
+
+    def afresh(self, since: int) -> None:
+        """Count only stretches of answers that begin from then on (mono ns)."""
+        with self._lock:
+            self._took.clear()
+            self._since = since
+
+    def vary(self, guests: Collection[str]) -> bool:
+        """Return whether more answers of one of these guests are needed to know its median."""
+        with self._lock:
+            spreads = [took for (sid, _), took in self._took.items() if sid in guests and FEW <= took.total() < PLENTY]
+            return any(high > WIDE * max(QUICK, low) for low, _, high in map(median_of, spreads))

@@ -1,0 +1,36 @@
+"""Guests whose answers take varying times are asked until their median is known."""
+
+from __future__ import annotations
+
+import pytest
+
+from pytest_pveha.observe.answer_times import AnswerTimes
+from pytest_pveha.record.latency import step
+
+
+def timed(milliseconds: list[int], since: int = 10) -> AnswerTimes:
+    """What is kept of a stretch of such answers of vm:101, in a phase that began at 10."""
+    written = []
+    times = AnswerTimes(lambda kind, data: written.append(kind))
+    times.afresh(10)
+    for each in milliseconds:
+        times.write("took", {"subject": "vm:101", "probe": "tcp", "since": since, "took": [[step(each * 10**6), 1]]})
+    assert len(written) == len(milliseconds)
+    return times
+
+
+@pytest.mark.parametrize(
+    ("milliseconds", "more"),
+    [
+        ([120] * 32, False),
+        ([1, 9] * 16, False),  # nobody notices the difference
+        (list(range(40, 200, 5)), True),
+        ([40, 200] * 200, False),  # more would not help
+        ([], False),
+    ],
+)
+def test_only_varying_times_need_more_answers(milliseconds: list[int], more: bool) -> None:
+    """Not those of another guest, nor those from before the heal."""
+    assert timed(milliseconds).vary({"vm:101"}) is more
+    assert not timed(milliseconds).vary({"vm:102"})
+    assert not timed(milliseconds, since=9).vary({"vm:101"})
