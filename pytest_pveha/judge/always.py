@@ -35,8 +35,8 @@ STOPPED: Final = ("request_stop", "stopped")
 TIMES_AWAY: Final = ("downtime", "recovery_time", "recovery_in_turn", "time_after_return")
 """Measures of how long a guest is away. A test that claims one has a time of its own for the guest."""
 
-NOISE: Final = 2
-"""A bystander's writes are too slow at this multiple of the objective. The margin allows for varying load."""
+WHILE_ALIVE: Final = 20 * SECOND
+"""If a process's end is known to within this time (ns), its node outlived it: no node boots as fast."""
 
 REBOOTS: Final = 2
 """How often a VM may reboot from inside during one test: some updates take two reboots."""
@@ -277,7 +277,7 @@ def harm_to_bystanders(test: TestFacts) -> Iterator[Breach]:
     """
     if not _reach_is_known(test):
         raise NoSubject
-    hung = {name for fault in test.faults for name in fault.hung}
+    hung = {name for fault in test.faults if not fault.trial for name in fault.hung}
     for sid, home in _bystanders(test).items():
         why = _restarted(test, sid)
         if hung.isdisjoint({sid, home}):
@@ -360,7 +360,9 @@ def _bystanders(test: TestFacts) -> dict[str, str]:
     """Return the running guests that no fault was meant to take down and no reset took down, with their nodes."""
     if not _reach_is_known(test):
         return {}
-    down = _reset(test).union(*(fault.down for fault in test.faults))
+    reset = _reset(test)
+    # in an even split nobody knows beforehand which half goes on
+    down = reset.union(*(fault.down for fault in test.faults if not (fault.params.get("halves") is True and reset)))
     return {
         sid: home
         for sid, home in _running(test).items()
@@ -369,19 +371,31 @@ def _bystanders(test: TestFacts) -> dict[str, str]:
 
 
 def _costly(test: TestFacts, sid: str) -> list[int]:
-    """Return when the faults began that may cost the guest a start or an outage. Trials and mere moves may not."""
+    """Return when the faults began that may cost the guest a start or an outage. Trials and mere moves may not.
+
+    Nor may a node's shutdown that stopped or moved the guest by a task: that task explains the outage and the start.
+    """
     moves, nodes = history.moves(test, sid), set(_nodes(test))
     return [
         fault.before
         for fault in test.faults
         if fault.before is not None
         and not fault.trial
+        and not _left_on_request(test, sid, fault.before, fault.down)
         and (
             nodes.intersection(fault.down)
             or fault.proves == "guest-killed"
             or not touches((fault.before, fault.heal_at or NEVER), moves)
         )
     ]
+
+
+def _left_on_request(test: TestFacts, sid: str, since: int, nodes: Sequence[str]) -> bool:
+    """Return whether the guest was stopped or moved in good order, before its node among these went down."""
+    end = min((end for end in history.ends(test, sid) if end.high >= since), key=lambda end: end.low, default=None)
+    if end is None or history.node_of(end) not in nodes or end.high - end.low > WHILE_ALIVE:
+        return False
+    return touches((end.low, end.high), history.tasks(test, sid, history.STOPPING))
 
 
 def _restarted(test: TestFacts, sid: str) -> str:
@@ -450,8 +464,8 @@ def _crawls(test: TestFacts, sid: str) -> str:
             times = judge_write_slowdown(test, sid, {"during": during, "enough": FEW})
         except Inconclusive:
             continue  # it is no canary, or wrote too seldom
-        if times.low > NOISE * objective:
-            return f"{take} {times} as long ({times.about}; allowed slowdown: {NOISE * objective:g})"
+        if times.low > objective:
+            return f"{take} {times} as long ({times.about}; allowed slowdown: {objective:g})"
     return ""
 
 

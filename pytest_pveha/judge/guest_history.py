@@ -10,7 +10,7 @@ from typing import Final
 from pytest_pveha.judge.intervals import Span, Spell, changes, spells_of
 from pytest_pveha.judge.measured import seconds_down
 from pytest_pveha.judge.measures.durations import LASTING
-from pytest_pveha.judge.outages import outages
+from pytest_pveha.judge.outages import NOTICED, outages, readdressed
 from pytest_pveha.judge.records import NEVER, SECOND, Seen, TestFacts, mapping, real
 
 MOVING: Final = ("migrate", "relocate")
@@ -34,9 +34,6 @@ STOPPING: Final = rf"(qm|vz)(stop|shutdown)|{MIGRATING}|{BY_PEOPLE}"
 
 STARTING: Final = r"vz(start|migrate|restore)"
 """Types of tasks that start a container. If it reboots from inside, systemd starts it without any."""
-
-NOTICED: Final = 5 * SECOND
-"""An outage of this length (ns) is an interruption by itself. The suites allow less where nothing is to happen."""
 
 OFTEN: Final = 3
 """So many outages of a second or more count as one, however short they are. Lost packets are shorter."""
@@ -192,9 +189,10 @@ def silences(test: TestFacts, probe: str) -> list[Spell]:
 def interruptions(test: TestFacts, sid: str) -> Iterator[list[Interruption]]:
     """Yield, for each probe of the guest, its outages that began after the first fault and that nobody asked for.
 
-    Outages of less than five seconds are one interruption together if there are three, or if they add up to ten
-    seconds. A live migration explains only outages of less than ten seconds. A new address explains one that is
-    shorter than five seconds without the time in which the probe may have asked the old address.
+    Outages of less than five seconds count if there are three, or if they add up to ten seconds: the first as one
+    interruption, and the later ones as another. A live migration explains only outages of less than ten seconds.
+    A new address explains one that is shorter than five seconds without the time in which the probe may have asked the
+    old address.
     """
     first = min((fault.before for fault in test.faults if fault.before is not None), default=NEVER)
     wanted, live = asked_for(test, sid), live_migrations(test, sid)
@@ -209,7 +207,7 @@ def interruptions(test: TestFacts, sid: str) -> Iterator[list[Interruption]]:
         away = [spell for spell in silences(test, probe) if spell.begin[1] >= first]
         away = [spell for spell in away if not explained(spell) and _length(spell.surely) >= least]
         if kind != "agent":
-            away = [spell for spell in away if not _readdressed(test, sid, spell.surely)]
+            away = [spell for spell in away if not readdressed(test, sid, spell.surely)]
         if any(streak.saw == "no answer" for streak in test.sampled(probe)) and kind == "tcp":
             kind = "tcp: silent, or too slow to count"
         unbroken = [
@@ -228,17 +226,10 @@ def interruptions(test: TestFacts, sid: str) -> Iterator[list[Interruption]]:
         total = sum(outage.low for outage in short)
         if len(short) >= OFTEN or total >= LASTING:
             words = f"{len(short)} times, for at least {seconds_down(total):.0f} s in all ({kind})"
-            found.append(Interruption((short[0].start_high, short[-1].end_low), words))
+            spans = [span for span in brief if touches(span, [(one.start_high, one.end_low) for one in short])]
+            found += [Interruption(spans[0], words)] if len(spans) > 1 else []  # a fault explains only the first
+            found.append(Interruption((spans[1 % len(spans)][0], short[-1].end_low), words))
         yield found
-
-
-def _readdressed(test: TestFacts, sid: str, outage: Span) -> bool:
-    """Return whether the guest's new address explains all of the outage but less than five seconds."""
-    return any(
-        _length(outage) - (min(outage[1], seen.high) - max(outage[0], seen.low)) < NOTICED
-        for seen in test.told(f"address/{sid}")
-        if touches(outage, [(seen.low, seen.high)])
-    )
 
 
 def _length(span: Span) -> int:

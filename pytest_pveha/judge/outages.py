@@ -8,8 +8,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import pairwise
+from typing import Final
 
-from pytest_pveha.judge.records import Streak, known
+from pytest_pveha.judge.records import SECOND, Streak, TestFacts, known
+
+NOTICED: Final = 5 * SECOND
+"""An outage of this length (ns) is an interruption by itself. The suites allow less where nothing is to happen."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,3 +131,13 @@ def hidden(runs: Sequence[Streak], limit: int) -> list[tuple[int, int]]:
         if left.answer == right.answer == "good" and right.first - left.last_end > limit:
             spans.append((left.last, right.first_end))
     return sorted(spans)
+
+
+def readdressed(test: TestFacts, sid: str, outage: tuple[int, int]) -> bool:
+    """Return whether the guest's new address explains all of that time (mono ns) but less than five seconds."""
+    begin, end = outage
+    return any(
+        end - begin - (min(end, seen.high) - max(begin, seen.low)) < NOTICED
+        for seen in test.told(f"address/{sid}")
+        if seen.low <= end and begin <= seen.high
+    )

@@ -137,6 +137,7 @@ SITES: dict[str, Played] = {
     "guests at home": played(simulator={"rules": AT_HOME}),
     "all storages": played(simulator={"rules": AT_HOME, "storages": {"local-zfs": {"type": "zfs"}}}),
     "five nodes with a stranger": played(nodes(5), SMALL),
+    "stranger on the first node": played(simulator={"guests": [{**STRANGER, "node": "pve1"}]}),
     "idle third node": played({"guests": guests_on("pve1", "pve2")}, {"guests": []}),
     "quorum device": played(nodes(2, quorum_device={"host": "10.99.9.9"}), SMALL),
     "bonded guests": played(

@@ -12,6 +12,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
+from random import Random
 
 from pytest_pveha.sim.defects import defect
 from pytest_pveha.sim.defects.site import Site
@@ -169,6 +170,21 @@ def dhcp_gives_new_addresses(site: Site) -> None:
         "guest_recovered",
         lambda guest, node: site.after(150, lambda: site.give_address(guest, f"127.0.0.{guest.vmid + 100}")),
     )
+
+
+@defect("DHCP gives a VM a new address when a corosync link is lost")
+def dhcp_gives_an_address_meanwhile(site: Site) -> None:
+    def look() -> None:
+        if not site.world.network.link_up(*site.nodes[:2], 0) and site.guests[0].address == "127.0.0.1":
+            site.give_address(site.guests[0], "127.0.0.88")
+
+    site.every(40.0, look)
+
+
+@defect("guests answer in 40 to 200 ms, at random")
+def answers_vary(site: Site) -> None:
+    luck = Random(3)
+    site.replace("answer_seconds", lambda seconds, guest: luck.uniform(0.04, 0.2))
 
 
 @defect("the certificates of all guests are renewed shortly before they expire")

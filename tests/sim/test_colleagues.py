@@ -102,3 +102,28 @@ def test_a_renewed_certificate_is_no_harm() -> None:
     assert outcome.exit_code == 0, outcome.output
     served = {(event["vmid"], event["renewed"]) for event in outcome.truth if event["kind"] == "certificate_served"}
     assert served == {(101, False), (101, True)}
+
+
+@pytest.mark.proof
+def test_a_new_dhcp_address_is_no_downtime() -> None:
+    """The test of a lost link allows five seconds, and the probes need about as long to follow."""
+    guests = [{**guest, "probes": [{"http": {"url": "http://shop.example/"}}]} for guest in GUESTS]
+    with whole_run.place() as here:
+        defects = [colleagues.planted(here.folder, "dhcp_gives_an_address_meanwhile")]
+        inventory = here.inventory({"guests": guests}, guests=[], links=2, defects=defects)
+        suite = whole_run.ROOT / "suites" / "quorum" / "test_link_loss.py"
+        outcome = whole_run.run(inventory, here, "-k", "everywhere and 0", suites=suite)
+    assert outcome.exit_code == 0, outcome.output
+    assert "127.0.0.88" in " ".join(outcome.verdict["left"]["surroundings"])
+    claims = [claim for claim in outcome.test("0")["claims"] if claim["measure"] == "downtime"]
+    assert {claim["low"] for claim in claims} == {0}
+
+
+@pytest.mark.proof
+@pytest.mark.parametrize("name", ["test_power_loss.py", "test_hang.py"])
+def test_answers_whose_times_vary_are_timed_longer(name: str) -> None:
+    """Thirty answers on each side can't tell whether they take half as long again; in an event as in a test."""
+    with whole_run.place() as here:
+        inventory = here.inventory(boot_seconds=40, defects=[colleagues.planted(here.folder, "answers_vary")])
+        outcome = whole_run.run(inventory, here, "-k", "other-1", suites=SUITE.with_name(name))
+    assert outcome.exit_code == 0, outcome.output

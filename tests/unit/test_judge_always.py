@@ -241,6 +241,11 @@ def test_any_interruption_is_a_relapse(kind: str, outages: list[tuple[float, flo
     assert result_of("relapses", *probed(kind, "vm:101", (0, 147), *outages))[0] == "rejected"
 
 
+def test_a_fault_explains_only_the_first_of_several_short_outages() -> None:
+    """Together they are no single outage, though the guest had no other."""
+    assert result_of("relapses", *probed("tcp", "vm:101", (300, 303), (330, 333), (360, 363)))[0] == "rejected"
+
+
 def test_a_node_that_is_reset_twice_is_rejected() -> None:
     """The power cut accounts for its first new boot id alone."""
     boots = [seen("boots/pve1", "a", "b", 0, 60), seen("boots/pve1", "b", "c", 300, 310)]
@@ -509,6 +514,14 @@ def test_a_guest_may_reboot_itself() -> None:
     assert judged([*run[:-3], *again, *run[-3:]])["verdict"] == "accepted"
     by_ha = changed([*run[:-3], *again, *run[-3:]], "tasks", tasks=[task("vzstart", "104", 24, 26)])
     assert judged(by_ha)["verdict"] == "rejected"
+
+
+def test_the_half_that_wins_a_split_is_a_bystander() -> None:
+    """The plan can only guess which half loses; the reset shows it."""
+    reset, silent = seen("boots/pve1", "a", "b", 0, 60), probed("tcp", "vm:103", (200, 220))
+    about = {"about": {"of": ["pve1", "pve2"], "down": ["pve1", "pve2"]}}
+    assert "bystanders of vm:103" not in beside(reset, *silent, **about)["reason"]
+    assert "bystanders of vm:103" in beside(reset, *silent, **about, params={"node": "pve1", "halves": True})["reason"]
 
 
 def test_guests_of_a_node_that_was_reset_are_no_bystanders() -> None:

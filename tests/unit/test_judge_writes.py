@@ -422,9 +422,9 @@ def test_the_writes_of_a_bystander_must_not_stall(objective: int, claims: list[s
     assert [breach.why.startswith("its writes stalled for at least 60 s") for breach in breaches] == [True] * harmed
 
 
-@pytest.mark.parametrize(("took", "tasks", "harmed"), [(80, [], 1), (4, [], 0), (80, [Task("vzdump", "102")], 0)])
+@pytest.mark.parametrize(("took", "tasks", "harmed"), [(80, [], 1), (2, [], 0), (80, [Task("vzdump", "102")], 0)])
 def test_the_writes_of_a_bystander_must_not_crawl(took: int, tasks: list[Task], harmed: int) -> None:
-    """Twice as slow may be noise, and a backup of any guest loads the storage."""
+    """The objective holds for it, too; but a backup of any guest loads the storage."""
     found = facts(HEALTHY[0], read(OLD, 310, 340, took=[[took, 151]]), check(341))
     found.scene = {"nodes": ["pve2"], "guests": {SID: {"was": "running@pve2"}}, "slowdown": 1.5}
     found.tasks = tasks

@@ -13,7 +13,7 @@ from typing import Any, Final
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.incident import begin_of, effect_of
 from pytest_pveha.judge.measured import Measured, at_least, between, seconds_down, seconds_up
-from pytest_pveha.judge.outages import Outage, hidden, outages
+from pytest_pveha.judge.outages import Outage, hidden, outages, readdressed
 from pytest_pveha.judge.records import SECOND, Streak, TestFacts, known
 from pytest_pveha.judge.registry import Definition, HasSid, Measure
 
@@ -196,6 +196,8 @@ def judge_downtime(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
         away = [outage for outage in outages(runs, limit) if begin is None or outage.end_low >= begin]
         away = [outage for outage in away if until is None or outage.start_low is None or outage.start_low < until]
         away = [outage for outage in away if not _by_people(test, subject, outage)]
+        if _asked_by(test, name) != "agent":
+            away = [outage for outage in away if not readdressed(test, subject, (outage.start_high, outage.end_low))]
         if away and test.told(f"reboots/{subject}"):
             raise Inconclusive("the guest rebooted from inside meanwhile, so nobody knows which outage was its own")
         if any(outage.end_high is None for outage in away):

@@ -339,3 +339,23 @@ def pair_apart_after_return(site: Site) -> None:
         return up and not (node.life != other.life and "master" in (node.crm_state, other.crm_state))
 
     site.replace("corosync_link_up", reaches)
+
+
+@defect(
+    "in an even split, a guest on the winning half doesn't answer for twenty seconds",
+    "its gateway is a guest of the other half, and the standby takes over late",
+    caught_by="suites/quorum/test_partition.py::test_even_split_has_one_winner",
+    verdict="rejected",
+    cause=r"it did not answer for at least (19|20) s .*, though no fault was aimed at it",
+    site="quorum device",
+    long=True,
+)
+def winner_of_a_split_is_silent(site: Site) -> None:
+    until: dict[str, float] = {}
+
+    def lost(loser: Node) -> None:
+        until.setdefault(site.after_node(loser).name, site.now + 20)
+        site.after(20.0, lambda: None)
+
+    site.on("node_lost", lost)
+    site.replace("guest_reachable", lambda reached, guest, node: reached and site.now >= until.get(node.name, 0))

@@ -114,6 +114,27 @@ def recovered_guest_dies_again(site: Site) -> None:
 
 
 @defect(
+    "a VM without HA that its node starts after a clean reboot dies twenty seconds later, and is started again",
+    "its storage isn't ready yet, and a script restarts whatever has stopped",
+    caught_by="suites/nodes/test_clean_reboot.py::test_clean_reboot[other-1]",
+    verdict="rejected",
+    cause=AGAIN.format(r"vm:107", "after its recovery it was started again"),
+    site="stranger on the first node",
+    long=True,
+)
+def dies_after_its_start_at_boot(site: Site) -> None:
+    died: list[Guest] = []
+
+    def started(guest: Guest, node: Node, seconds: float) -> None:
+        if not guest.spec.ha and node.life and not died:
+            died.append(guest)
+            site.after(20.0, partial(site.kill_guest, guest))
+            site.after(22.0, partial(site.world.guest_acts.run, guest, node))
+
+    site.on("guest_started", started)
+
+
+@defect(
     "a recovered application answers for two minutes, and then not for forty seconds",
     "its address is taken by another machine for a while, or its caches are rebuilt",
     caught_by=POWER_LOSS,
