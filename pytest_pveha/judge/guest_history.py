@@ -227,8 +227,9 @@ def interruptions(test: TestFacts, sid: str) -> Iterator[list[Interruption]]:
         if len(short) >= OFTEN or total >= LASTING:
             words = f"{len(short)} times, for at least {seconds_down(total):.0f} s in all ({kind})"
             spans = [span for span in brief if touches(span, [(one.start_high, one.end_low) for one in short])]
-            found += [Interruption(spans[0], words)] if len(spans) > 1 else []  # a fault explains only the first
-            found.append(Interruption((spans[1 % len(spans)][0], short[-1].end_low), words))
+            earliest, *later = spans
+            found.append(Interruption(earliest, words))
+            found += [Interruption((later[0][0], later[-1][1]), words)] if later else []
         yield found
 
 
