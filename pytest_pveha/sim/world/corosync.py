@@ -288,7 +288,9 @@ class Corosync:
             if node.syncing:
                 self._say(node, text)
 
-        for lost in sorted(node.members - _ids(self.reachable(node))):
+        # knet has no complaint about a node that it hears, even if the ring leaves that node out
+        heard = _ids([other for other in self._up() if self._network.linked(node, other)])
+        for lost in sorted(node.members - _ids(self.reachable(node)) - heard):
             down = self._rng.uniform(1.0, 1.3)
             if self._world.spec.links == 1:
                 link = partial(say, f"[KNET  ] link: host: {lost} link: 0 is down")
