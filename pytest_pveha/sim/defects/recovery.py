@@ -256,7 +256,7 @@ def guest_not_restarted_after_kill(site: Site) -> None:
     caught_by="suites/guests/test_each_guest.py::test_migrated_there_and_back[vm:101]",
     verdict="rejected",
     cause=(
-        "vm:101 runs on pve2: not within 1200 s; last seen: vm:101 is started on pve1; its last try there: "
+        "vm:101 runs on pve2: that can no longer happen: vm:101 is started on pve1; its last try there: "
         "migration aborted"
     ),
 )

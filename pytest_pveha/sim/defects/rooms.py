@@ -66,7 +66,7 @@ def one_direction_slow(site: Site) -> None:
     verdict="rejected",
     cause=(
         r"token was late: .*round_trip of cluster is 1\d(\.\d)? ms .*ring_latency of cluster is \d(\.\d)? ms, "
-        r".*the longest ever 29\.2 ms.*; and 2 more"
+        r".*the longest ever 29\.2 ms.*; and 1 more"
     ),
     site="two rooms",
     long=True,
