@@ -12,7 +12,6 @@ from pytest_pveha.handles.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.judge.measures.slowness import ENOUGH
 from pytest_pveha.observe.answer import Answer
-from pytest_pveha.observe.answer_times import AnswerTimes
 from pytest_pveha.observe.arbiters import MonWitness
 from pytest_pveha.observe.audits import CLUSTER
 from pytest_pveha.observe.canary_writes import Ledger
@@ -27,6 +26,7 @@ from pytest_pveha.observe.slow_probes import SlowProbes, slow_probes
 from pytest_pveha.observe.snapshot import Snapshot
 from pytest_pveha.observe.vm_counters import VmCounters
 from pytest_pveha.observe.witness import Witness
+from pytest_pveha.scenario.answer_times import AnswerTimes
 from pytest_pveha.scenario.objectives import Objectives
 
 BEFORE_FAULT = 5.0

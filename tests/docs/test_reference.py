@@ -120,7 +120,7 @@ def test_every_method_of_a_fixture_is_documented(fixture: str, noun: type, inher
 def test_every_verb_of_run_is_documented() -> None:
     """What a suite test may say of `run`."""
     text = section("fixtures.md", "### `run`")
-    inner = {"break_with", "finish"}  # for the faults, and for the plugin
+    inner = {"break_with", "before_claims", "finish"}  # for the faults, and for the plugin
     verbs = {name for name, _ in inspect.getmembers(Scenario, inspect.isfunction) if not name.startswith("_")} - inner
     assert set(re.findall(r"`run\.(\w+)", text)) == verbs | {"seed", "before", "ledger"}
 

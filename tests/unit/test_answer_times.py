@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_pveha.observe.answer_times import AnswerTimes
 from pytest_pveha.record.latency import step
+from pytest_pveha.scenario.answer_times import AnswerTimes
 
 
 def timed(milliseconds: list[int], since: int = 10) -> AnswerTimes:
