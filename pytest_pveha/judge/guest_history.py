@@ -189,10 +189,9 @@ def silences(test: TestFacts, probe: str) -> list[Spell]:
 def interruptions(test: TestFacts, sid: str) -> Iterator[list[Interruption]]:
     """Yield, for each probe of the guest, its outages that began after the first fault and that nobody asked for.
 
-    Outages of less than five seconds count if there are three, or if they add up to ten seconds: the first as one
-    interruption, and the later ones as another. A live migration explains only outages of less than ten seconds.
-    A new address explains one that is shorter than five seconds without the time in which the probe may have asked the
-    old address.
+    Outages under five seconds count only if there are three, or if they add up to ten seconds. Then the first is one
+    interruption, and all later ones together are a second. A live migration explains only outages under ten seconds.
+    A new address explains the time in which the probe asked the old one (see ``readdressed``).
     """
     first = min((fault.before for fault in test.faults if fault.before is not None), default=NEVER)
     wanted, live = asked_for(test, sid), live_migrations(test, sid)

@@ -20,7 +20,7 @@ from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.reachable import answering
 
 EVERY = 2 * SECOND
-"""Nanoseconds between two checks which guests are silent. A check sends nothing."""
+"""Nanoseconds between two checks for silent guests. A check only reads the probes' last answers."""
 
 BOOTS = 60 * SECOND
 """Nanoseconds that a guest which was down gets for its boot before it is asked."""
@@ -163,7 +163,7 @@ class NewAddresses:
                 silence.since, silence.due = now, self._clock.now().mono + silence.pause
 
     def _lives(self, node: str) -> bool:
-        """Return whether the node answers a connect. It may have died since its processes were read."""
+        """Return whether the node accepts a TCP connection. It may have died since we last listed its processes."""
         port = self._observer.site.nodes[node].addresses[:1]
         return bool(answering(self._clock, port))
 

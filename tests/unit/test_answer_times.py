@@ -9,7 +9,7 @@ from pytest_pveha.scenario.answer_times import AnswerTimes
 
 
 def timed(milliseconds: list[int], since: int = 10) -> AnswerTimes:
-    """What is kept of a stretch of such answers of vm:101, in a phase that began at 10."""
+    """Record these answer times for vm:101. Answers from before the moment 10 are ignored."""
     written = []
     times = AnswerTimes(lambda kind, data: written.append(kind))
     times.afresh(10)

@@ -19,7 +19,7 @@ OLD, NEW, TAKEN = "192.0.2.7", "192.0.2.8", "192.0.2.9"
 
 
 def having(**addresses: str) -> Cards:
-    """Cards of these names, each with its addresses apart by spaces."""
+    """Return network cards with these names. Spaces separate the addresses of a card."""
     return {(name, MAC): frozenset(map(ip_interface, texts.split())) for name, texts in addresses.items()}
 
 
