@@ -86,8 +86,10 @@ _CLUSTER_LOG = printed("cat", f"{_ROOT}/.clusterlog")
 """The last 50 messages of all nodes. They outlive a node whose own journal wasn't on its disk yet."""
 _SET = re.compile(r"update VM ([0-9]+): (.*)")
 _OPTIONS = re.compile(r"(?:^| )-(?:(?:delete|revert) ([\w,]+)|(\w+))")
-_SAME_REQUEST = 2.0
-"""Seconds between the lines of one request in the access log and in the cluster's log. Both count whole seconds."""
+_EARLIEST, _LATEST = -2.0, 32.0
+"""Seconds from a request's line in the cluster's log to its line in the access log. The first is written when the work
+begins, the second with the reply, which waits for it for at most 30 s (``background_delay``).
+Both count whole seconds."""
 _LOGGED = re.compile(rf"^([0-9.]+) \S+ qm(?:\[[0-9]+\])?: <(\S+)> {_SET.pattern}")
 
 
@@ -253,7 +255,7 @@ def itemised(writes: Sequence[Write]) -> list[Write]:
     def is_named(request: Write) -> bool:
         vm = re.fullmatch(r"/nodes/[^/]+(/qemu/[0-9]+/config)", request.path)
         return vm is not None and any(
-            line.path.endswith(vm[1]) and line.who == request.who and abs(line.at - request.at) <= _SAME_REQUEST
+            line.path.endswith(vm[1]) and line.who == request.who and _EARLIEST <= request.at - line.at <= _LATEST
             for line in named
         )
 

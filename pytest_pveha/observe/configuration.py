@@ -43,8 +43,9 @@ _TASKS = re.compile(
 )
 """Tasks that change the configuration of the guest that they name."""
 
-_SET_ALONG = frozenset({"boot", "bootdisk", "machine", "vmgenid", "smbios1"})
-"""Settings that Proxmox VE may change together with others, such as the boot order for a new disk."""
+_SET_ALONG = {"boot": rf"{DISK.pattern}|cdrom|(?:net|hostpci|usb)\d+", "bootdisk": "boot", "machine": "ostype"}
+"""Setting → those with which Proxmox VE may change it: the boot order loses a device that is removed, and gains a new
+CD drive (qemu-server 9.2.6, API2/Qemu.pm, update_vm_api)."""
 
 _GUEST_PATH = r"/nodes/[^/]+/(?:qemu|lxc)(?:/{vmid}(?:/(?!status/|agent/|vncproxy|termproxy|spiceproxy|migrate).*|)|)"
 """API paths that change or remove a guest. Without a number a guest is created or restored."""
@@ -256,8 +257,8 @@ def _makers(
 def _about(write: configuration.Write, item: str) -> bool:
     """Whether the request may have changed that setting. A disk that is taken away becomes another's: ``unused0``."""
     item = item.removesuffix(OPTIONS)
-    disks = any(map(DISK.fullmatch, write.items))
-    return not write.items or item in write.items | _SET_ALONG or (disks and DISK.fullmatch(item) is not None)
+    along = f"{DISK.pattern}|cdrom" if DISK.fullmatch(item) else _SET_ALONG.get(item, "")
+    return not write.items or item in write.items or any(re.fullmatch(along, name) for name in write.items)
 
 
 @dataclass(frozen=True, slots=True)

@@ -255,13 +255,24 @@ def test_a_request_explains_only_the_settings_that_its_log_line_names() -> None:
     """A request without such a line, as for a container, may have changed any."""
     line = Write("eve@pam", 20.0, "/nodes/localhost/qemu/102/config", frozenset({"description"}))
     same = Write("eve@pam", 21.0, "/nodes/n1/qemu/102/config")
-    others = [replace(same, at=30.0), replace(same, who="jo@pam"), replace(same, path="/nodes/n1/qemu/1102/config")]
-    assert files.itemised([same, *others, line]) == [*others, line]
+    others = [replace(same, at=60.0), replace(same, who="jo@pam"), replace(same, path="/nodes/n1/qemu/1102/config")]
+    assert files.itemised([same, replace(same, at=45.0), *others, line]) == [*others, line]
 
 
 @pytest.mark.parametrize(
     ("typed", "item", "explained"),
-    [("memory", "memory", True), ("memory", "cores", False), ("scsi1", "unused0", True), ("memory", "scsi0", False)],
+    [
+        ("memory", "memory", True),
+        ("memory", "cores", False),
+        ("scsi1", "unused0", True),
+        ("memory", "scsi0", False),
+        ("cdrom", "ide2", True),
+        ("net1", "boot", True),
+        ("memory", "boot", False),
+        ("ostype", "machine", True),
+        ("memory", "machine", False),
+        ("memory", "smbios1", False),
+    ],
 )
 def test_only_what_was_typed_is_explained(
     typed: str, item: str, explained: bool, monkeypatch: pytest.MonkeyPatch
