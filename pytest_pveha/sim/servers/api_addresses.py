@@ -10,7 +10,7 @@ from typing import Any
 
 from pytest_pveha.sim.servers.api_agent import AUDIT, answering
 from pytest_pveha.sim.servers.api_guests import guest_at
-from pytest_pveha.sim.servers.api_registry import ApiError, Call, route
+from pytest_pveha.sim.servers.api_registry import Call, route
 from pytest_pveha.sim.world.configs import config_of
 from pytest_pveha.sim.world.model import Guest
 
@@ -26,11 +26,11 @@ def of_vm(call: Call, node: str, vmid: str) -> dict[str, Any]:
 
 
 @route("GET", "/nodes/{node}/lxc/{vmid}/interfaces", ("VM.Audit",), _VM)
-def of_container(call: Call, node: str, vmid: str) -> list[dict[str, Any]]:
-    """Return the container's network cards, if it runs."""
+def of_container(call: Call, node: str, vmid: str) -> list[dict[str, Any]] | None:
+    """Return the container's network cards; None if it doesn't run."""
     guest = guest_at(call, "lxc", vmid)
     if call.node.name not in guest.processes:
-        raise ApiError(500, f"CT {vmid} not running")
+        return None
     cards = _cards(call, guest, "inet")
     for card in cards:  # also under the names of older versions
         address = card["ip-addresses"][0]
