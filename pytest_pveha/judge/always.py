@@ -58,17 +58,30 @@ class NoSubject(Exception):
     """The test has nothing that the rule is about."""
 
 
-Rule = Callable[[TestFacts], Iterator[Breach]]
+Check = Callable[[TestFacts], Iterator[Breach]]
 """Yields what breaks the rule. Raises Inconclusive if the journal can't tell, and NoSubject."""
+
+
+@dataclass(frozen=True, slots=True)
+class Rule:
+    """A check, and what reports say of a subject that breaks it. ``{count}`` in those words is the breach's."""
+
+    check: Check
+    broken: str
+
 
 RULES: Final[dict[str, Rule]] = {}
 """Every rule by its function's name, which its results have in verdicts. They are counts."""
 
 
-def rule(function: Rule) -> Rule:
-    """Register the function as a rule."""
-    RULES[function.__name__] = function
-    return function
+def rule(broken: str) -> Callable[[Check], Check]:
+    """Register the function as a rule, with the words for a subject that breaks it."""
+
+    def register(check: Check) -> Check:
+        RULES[check.__name__] = Rule(check, broken)
+        return check
+
+    return register
 
 
 def judged(test: TestFacts) -> list[ClaimVerdict]:
@@ -82,7 +95,7 @@ def _judged_by(name: str, test: TestFacts) -> list[ClaimVerdict]:
     title = name.replace("_", " ")
     breaches: list[Breach] = []
     try:
-        for breach in RULES[name](test):
+        for breach in RULES[name].check(test):
             breaches.append(breach)
     except NoSubject:
         return []
@@ -134,7 +147,7 @@ def begin_of_faults(test: TestFacts) -> int | None:
     return min((fault.before for fault in test.faults if fault.before is not None and not fault.trial), default=None)
 
 
-@rule
+@rule("ran on two nodes")
 def runs_on_two_nodes(test: TestFacts) -> Iterator[Breach]:
     """A guest never runs on two nodes at the same time, except while HA or a task moves it between them.
 
@@ -164,7 +177,7 @@ def runs_on_two_nodes(test: TestFacts) -> Iterator[Breach]:
                 yield Breach(sid, 1, f"{here} and {there} both ran it for at least {seconds_down(total):.0f} s")
 
 
-@rule
+@rule("relapsed")
 def relapses(test: TestFacts) -> Iterator[Breach]:
     """Each fault costs a guest one start or outage at most, and a node one reset. What was asked for does not count.
 
@@ -197,7 +210,7 @@ def relapses(test: TestFacts) -> Iterator[Breach]:
                 break
 
 
-@rule
+@rule("recovered too late")
 def late_recoveries(test: TestFacts) -> Iterator[Breach]:
     """No outage of a guest under HA lasts longer than its RTO, unless the test claims another time for it.
 
@@ -231,7 +244,7 @@ def late_recoveries(test: TestFacts) -> Iterator[Breach]:
         raise Inconclusive(unsure)
 
 
-@rule
+@rule("returned too late")
 def late_returns(test: TestFacts) -> Iterator[Breach]:
     """Each node is back in the cluster in the time that the site may take to settle, counted from the last heal."""
     settle = real(test.scene.get("settle"))
@@ -255,7 +268,7 @@ def late_returns(test: TestFacts) -> Iterator[Breach]:
         raise Inconclusive(unsure)
 
 
-@rule
+@rule("was harmed, say these audits")
 def harm_found_by_audits(test: TestFacts) -> Iterator[Breach]:
     """Every audit was made, and none found harm, such as the reset of a node that no fault was aimed at."""
     answers = [(text(row.get("audit")), row.get("answer")) for row in test.audits]
@@ -269,7 +282,7 @@ def harm_found_by_audits(test: TestFacts) -> Iterator[Breach]:
         raise Inconclusive(f"these audits could not tell: {', '.join(unknown)}")
 
 
-@rule
+@rule("was harmed as a bystander")
 def harm_to_bystanders(test: TestFacts) -> Iterator[Breach]:
     """No guest outside the faults' reach is restarted, silent, slower or stalled, until the test ends.
 
@@ -289,7 +302,7 @@ def harm_to_bystanders(test: TestFacts) -> Iterator[Breach]:
             yield Breach(sid, 1, f"{why}, though no fault was aimed at it")
 
 
-@rule
+@rule("lost {count} of its writes")
 def forgotten_writes(test: TestFacts) -> Iterator[Breach]:
     """No canary loses a write that was read back as durable, unless the test judges its writes itself."""
     _nodes(test)

@@ -83,20 +83,29 @@ def readable(reason: str, names: Mapping[str, str] | None = None) -> str:
     """Return a reason of the judge with readable units, and with measures in words.
 
     ``recovery_time of vm:101 is 757 s (756.7 to 757.3)`` becomes ``mail (vm:101): recovery time 12 min 37 s
-    (± 0.3 s)``. A value and its objective stay in seconds if they would read the same.
+    (± 0.3 s)``. A value and its objective stay in seconds if they would read the same. A broken rule becomes a
+    sentence: ``mail (vm:101) relapsed``.
 
     Args:
         names: the guests' names by id.
     """
 
+    def named(subject: str) -> str:
+        return f"{names[subject]} ({subject})" if names and subject in names else subject
+
     def claim(found: re.Match[str]) -> str:
         measure, subject = found.groups()
-        name = f"{names[subject]} ({subject})" if names and subject in names else subject
-        return f"{'' if subject == 'cluster' else f'{name}: '}{words.measure(measure)} "
+        return f"{'' if subject == 'cluster' else f'{named(subject)}: '}{words.measure(measure)} "
 
-    measures = "|".join(map(re.escape, [*MEASURES, *(name.replace("_", " ") for name in RULES)]))
-    head = rf"\b({measures}) of (\S+) (?:is (?=-?\d|more than|at least)|(?=could not be measured))"
-    return re.sub(head, claim, "; ".join(map(_durations, reason.split("; "))))
+    def breach(found: re.Match[str]) -> str:
+        title, subject, count = found.groups()
+        return f"{named(subject)} {rules[title].broken.format(count=count)}"
+
+    rules = {name.replace("_", " "): rule for name, rule in RULES.items()}
+    text = "; ".join(map(_durations, reason.split("; ")))
+    text = re.sub(rf"\b({'|'.join(rules)}) of (\S+) is (\d+), objective none", breach, text)
+    measures = "|".join(map(re.escape, MEASURES))
+    return re.sub(rf"\b({measures}) of (\S+) (?:is (?=-?\d|more than|at least)|(?=could not be measured))", claim, text)
 
 
 def _durations(clause: str) -> str:

@@ -47,7 +47,9 @@ def test_durations_are_as_precise_as_people_read_them(seconds: float, text: str)
             "mail (vm:101): backup age 6 h (± 0.5 s), objective at most 2 h",
         ),
         ("collateral_resets of cluster is 1, objective none", "other nodes reset 1, objective none"),
-        ("late recoveries of vm:7 is 1, objective none", "vm:7: late recoveries 1, objective none"),
+        ("late recoveries of vm:7 is 1, objective none", "vm:7 recovered too late"),
+        ("relapses of vm:101 is 3, objective none: why", "mail (vm:101) relapsed: why"),
+        ("forgotten writes of vm:7 is 12, objective none", "vm:7 lost 12 of its writes"),
         ("write_stall of vm:7 could not be measured: why", "vm:7: write stall could not be measured: why"),
         ("downtime of vm:7 is 100 to 200 s", "vm:7: downtime 100.0 s to 3 min 20 s"),
         (

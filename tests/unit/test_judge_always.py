@@ -131,7 +131,7 @@ def test_a_trial_accounts_for_no_start() -> None:
     """It is too short to take a guest down."""
     facts = gather(chained([*accepted_run(), *runs("vm:101", "pve2", 127, 330, 332)[1:]])).tests[TEST]
     facts.faults.append(replace(facts.faults[0], trial=True, before=ns(-15)))
-    assert [breach.subject for breach in RULES["relapses"](facts)] == ["vm:101"]
+    assert [breach.subject for breach in RULES["relapses"].check(facts)] == ["vm:101"]
 
 
 def test_a_fault_that_moves_a_guest_accounts_for_no_crash() -> None:
@@ -142,9 +142,9 @@ def test_a_fault_that_moves_a_guest_accounts_for_no_crash() -> None:
     for moments, breaches in (((8,), []), ((8, 300, 302), ["vm:101"])):
         facts = gather(chained([*run, *moved, *runs("vm:101", "pve2", *moments)])).tests[TEST]
         facts.faults[0].heal_at = ns(400)
-        assert [breach.subject for breach in RULES["relapses"](facts)] == breaches
+        assert [breach.subject for breach in RULES["relapses"].check(facts)] == breaches
     facts.faults[0].proves = "guest-killed"
-    assert not list(RULES["relapses"](facts)), "a kill explains one start, also if HA moves the guest for it"
+    assert not list(RULES["relapses"].check(facts)), "a kill explains one start, also if HA moves the guest for it"
 
 
 def test_a_guest_moves_away_and_home() -> None:
@@ -257,12 +257,12 @@ def test_a_fault_of_another_node_accounts_for_no_reset() -> None:
     """In a rolling update each node has one reboot, however many faults came before."""
     facts = gather(chained([*accepted_run()[:-3], seen("boots/pve1", "a", "b", 0, 60)])).tests[TEST]
     facts.faults.append(replace(facts.faults[0], down=("pve2",), before=ns(200)))
-    assert list(RULES["relapses"](facts)) == []
+    assert list(RULES["relapses"].check(facts)) == []
     facts = gather(
         chained([*accepted_run()[:-3], seen("boots/pve1", "a", "b", 0, 60), seen("boots/pve1", "b", "c", 300, 310)])
     ).tests[TEST]
     facts.faults.append(replace(facts.faults[0], down=("pve2",), before=ns(200)))
-    assert [breach.subject for breach in RULES["relapses"](facts)] == ["pve1"]
+    assert [breach.subject for breach in RULES["relapses"].check(facts)] == ["pve1"]
 
 
 def test_failed_tasks_are_named_after_the_reason() -> None:
@@ -351,7 +351,7 @@ def test_a_time_of_its_own_takes_the_place_of_the_rto(sid: str, claimed: int, la
     """The test knows that this takes longer, as the reset of a whole site does. It knows nothing of later outages."""
     facts = gather(chained(run_with_outage(600, claim("downtime", sid, "at_most", 1200)))).tests[TEST]
     facts.claimed_at = ns(claimed)
-    assert [breach.subject for breach in RULES["late_recoveries"](facts)] == ["vm:101"] * late
+    assert [breach.subject for breach in RULES["late_recoveries"].check(facts)] == ["vm:101"] * late
 
 
 def test_only_guests_under_ha_have_an_rto() -> None:
@@ -367,7 +367,7 @@ def test_a_node_must_return_in_time(seconds: int, late: list[str]) -> None:
     returned = seen("membership/pve1", "offline", "online", 3599 + seconds, 3600 + seconds)
     facts = gather(chained([*entries, returned])).tests[TEST]
     facts.faults[0].heal_at = ns(3600)
-    assert [breach.subject for breach in RULES["late_returns"](facts)] == late
+    assert [breach.subject for breach in RULES["late_returns"].check(facts)] == late
 
 
 def test_a_return_that_nobody_saw_cannot_be_judged() -> None:
@@ -403,7 +403,7 @@ def test_a_bystander_must_not_be_restarted(sid: str, at: int) -> None:
     entries = [*changed(accepted_run(), "scene", guests=BESIDE), *runs(sid, "pve2", -20, at, at + 5)]
     facts = gather(chained(entries)).tests[TEST]
     facts.faults[0].heal_at, facts.claimed_at = ns(200), ns(500)
-    (breach,) = RULES["harm_to_bystanders"](facts)
+    (breach,) = RULES["harm_to_bystanders"].check(facts)
     assert (breach.subject, breach.why) == (sid, "its process ended on pve2, though no fault was aimed at it")
 
 
@@ -415,7 +415,7 @@ def test_a_guest_may_shut_itself_down(sid: str, told: bool) -> None:
     tasks = [task("vzstart", sid[3:], 515, 525), *[task("poweroff", sid[3:], 310, 405)] * told]
     run = changed(accepted_run(), "tasks", tasks=tasks)
     facts = gather(chained([*changed(run, "scene", guests=guests), *runs(sid, "pve2", -20, 400, 520)])).tests[TEST]
-    assert [breach.subject for breach in RULES["harm_to_bystanders"](facts)] == [sid] * (not told)
+    assert [breach.subject for breach in RULES["harm_to_bystanders"].check(facts)] == [sid] * (not told)
 
 
 @pytest.mark.parametrize(
@@ -469,7 +469,7 @@ def test_a_bystander_must_stay_fast_during_the_fault(milliseconds: int, breaches
     facts.faults[0].healed_at, facts.claimed_at = ns(200), ns(500)
     for since, until, took in ((-30, -2, 10), (-2, 200, milliseconds), (200, 500, 10)):
         facts.took.append(Took("tcp:vm:103:9", ns(since), ns(until), {step(took * 1_000_000): answers}))
-    assert [breach.subject for breach in RULES["harm_to_bystanders"](facts)] == breaches
+    assert [breach.subject for breach in RULES["harm_to_bystanders"].check(facts)] == breaches
 
 
 @pytest.mark.parametrize(("seconds", "verdict"), [(5, "accepted"), (30, "rejected")])
