@@ -155,13 +155,15 @@ def as_predicted(told: Prediction) -> Condition:
 
 
 def mons_in_quorum(names: Iterable[str]) -> Condition:
-    """All of these mons are in quorum, and one of them leads."""
+    """All of these mons are in quorum, and one of them leads. The quorum is newer than any mon's loss of power."""
     wanted = frozenset(names)
 
     def ask(observer: Observer) -> Answer:
         observer.look()
         mons = told_by(observer, lambda node: shell.mons(node, observer.site.clock.deadline(ASK)))
         saw = f"{', '.join(mons.quorum)} in quorum, led by {mons.leader or 'nobody'}"
+        if off := [name for name in mons.quorum if observer.last(f"chassis/{name}") == "off"]:
+            return no(f"{saw}; but {', '.join(off)} has no power, so an election is still to come")
         return yes(saw) if wanted <= set(mons.quorum) and mons.leader else no(saw)
 
     return Condition(f"mons {', '.join(sorted(wanted))} are in quorum", ask)

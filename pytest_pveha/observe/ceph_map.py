@@ -39,7 +39,8 @@ def told_by(observer: Observer, ask: Callable[[Node], T], but: Iterable[str] = (
     """Return the answer of the first node that has one. SiteError if none has.
 
     Asked last are nodes in ``but``, nodes that did not answer last time, and nodes that were last seen offline or
-    without power: a dead node answers only by a timeout.
+    without power: a dead node answers only by a timeout. The site is watched between two tries: after the loss of
+    Ceph's manager, every node lets a question for it time out.
     """
     avoided, memory = frozenset(but), observer.ceph_memory
     trouble = []
@@ -51,6 +52,7 @@ def told_by(observer: Observer, ask: Callable[[Node], T], but: Iterable[str] = (
         except SiteError as error:
             memory.heard(node.name, answered=False)
             trouble.append(str(error))
+            observer.keep_looking()
         else:
             memory.heard(node.name, answered=True)
             return answer

@@ -16,8 +16,6 @@ T = TypeVar("T")
 SELDOM = 5.0
 """Most seconds between two questions in a long wait: the sentinel sees the site at each question, and must not miss
 harm for longer."""
-UNSEEN = 10 * SECOND
-"""Nanoseconds after which a wait looks at the whole site, whatever its condition asks, so that witnesses are asked."""
 SHARE = 50
 """A long wait asks after every fiftieth of the time waited so far: precise enough, and easy on a busy cluster."""
 
@@ -126,8 +124,8 @@ def _wait_until(
             raise NotMet(f"{condition.name}: that can no longer happen: {answer.saw}", answer.saw)
         if answered >= end:
             break
-        if not condition.closely and answered - observer.looked >= UNSEEN:
-            observer.look()
+        if not condition.closely:
+            observer.keep_looking()
         waited = (answered - begin) / SECOND
         due = max(due + round(pause(waited) * SECOND), answered)
         clock.sleep_until(min(due, max(end, answered)))

@@ -23,6 +23,9 @@ READ = 10.0
 """Seconds any single reading may take. Around a membership change the API can hang for more than five
 (measured on a PVE 9.1.9 control plane), which is no outage."""
 
+UNSEEN = 10 * SECOND
+"""Nanoseconds after which a wait looks at the whole site, whatever it waits for, so that witnesses are asked."""
+
 ANEW = 2 * SECOND
 """Nanoseconds by which a process must be younger than the one seen before to be another one: ages are whole seconds."""
 
@@ -96,6 +99,7 @@ class Observer:
         self._write = write
         self._unwritten: list[EvidenceError] | None = None
         self._listeners: list[Listener] = []
+        self._listening = False
         self._last: dict[str, tuple[str, int]] = {}
         self._changes: dict[str, tuple[int, int]] = {}
         self._began: dict[str, int] = {}
@@ -186,10 +190,19 @@ class Observer:
                 self.note(f"service/{sid}", f"{service.state}@{service.node}", asked.at, asked.answered, "api")
         self.questions.hear()
         view = View(membership, manager, trouble, proxmox)
-        for listener in tuple(self._listeners):
-            listener(view)
+        within, self._listening = self._listening, True
+        try:
+            for listener in tuple(self._listeners):
+                listener(view)
+        finally:
+            self._listening = within
         self.looked = self.site.clock.now().mono
         return view
+
+    def keep_looking(self) -> None:
+        """Look, if the last look was long ago. Does nothing when a listener calls it."""
+        if not self._listening and self.site.clock.now().mono - self.looked >= UNSEEN:
+            self.look()
 
     def boot_id(self, node: Node, patience: float = READ) -> str:
         """Read and note the node's boot id."""

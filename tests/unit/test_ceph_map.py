@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import Unreachable
+from pytest_pveha.clock import SECOND, Instant, LiveClock
+from pytest_pveha.errors import SiteError, Unreachable
+from pytest_pveha.observe import ceph
 from pytest_pveha.observe.ceph_map import settled, told_by
 from pytest_pveha.observe.ceph_memory import CephMemory
+from pytest_pveha.observe.observer import Observer
 
 
 @pytest.mark.parametrize(
@@ -46,3 +48,39 @@ def test_mons_get_time_for_an_election_after_a_node_has_gone(lost: bool) -> None
     )
     with nullcontext() if lost else pytest.raises(Unreachable):
         assert settled(observer, ask)[0] is status
+
+
+def test_the_site_is_watched_while_node_after_node_times_out() -> None:
+    """A listener's own questions start no further look."""
+    now = [100 * SECOND]
+
+    def silent(_):
+        now[0] += 15 * SECOND
+        raise Unreachable("no answer")
+
+    def unanswered(deadline):
+        raise Unreachable("no API")
+
+    clock = SimpleNamespace(now=lambda: Instant(now[0], now[0]), deadline=lambda seconds: None)
+    nodes = [SimpleNamespace(name=f"pve{number}") for number in (1, 2, 3)]
+    site = SimpleNamespace(clock=clock, nodes=nodes, cluster=SimpleNamespace(membership=unanswered))
+    observer, looks = Observer(site, lambda kind, data: None), []
+
+    def witness(view):
+        looks.append(now[0] // SECOND)
+        if len(looks) == 3:
+            with suppress(SiteError):
+                told_by(observer, silent)
+
+    observer.add_listener(witness)
+    with pytest.raises(SiteError, match="no node could say"):
+        told_by(observer, silent)
+    assert looks == [115, 130, 145]
+
+
+@pytest.mark.parametrize(("quorum", "verdict"), [("a b c", "no"), ("a b", "yes"), ("a", "no")])
+def test_a_quorum_with_a_mon_without_power_is_out_of_date(quorum, verdict, monkeypatch) -> None:
+    """It doesn't show that the others can elect a leader."""
+    monkeypatch.setattr(ceph, "told_by", lambda observer, ask: SimpleNamespace(quorum=quorum.split(), leader="a"))
+    observer = SimpleNamespace(look=lambda: None, last={"chassis/c": "off"}.get)
+    assert ceph.mons_in_quorum(["a", "b"]).ask(observer).verdict == verdict

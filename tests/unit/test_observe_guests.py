@@ -56,7 +56,7 @@ def observer(state: str, journal: list[str], told: list[str] | None = None) -> O
         incident=SimpleNamespace(since=0.0),
         waiting=nullcontext,
         look=lambda: SimpleNamespace(manager=manager, trouble=""),
-        looked=0,
+        keep_looking=lambda: None,
         last=lambda what: f"{state}@n1",
         tell=lambda waiting_for, saw: told.append(waiting_for) if told is not None else None,
     )
@@ -105,7 +105,7 @@ def test_what_is_waited_for_is_not_told_as_if_it_were_so() -> None:
 
 def test_the_site_is_looked_at_whatever_is_waited_for() -> None:
     """Those who testify are asked when it is: a condition that asks for something else does not blind them."""
-    here, looks = observer("started", []), list[int]()
+    here, looks = Observer(observer("started", []).site, lambda kind, data: None), list[int]()
 
     def look() -> None:
         looks.append(here.site.clock.now().mono)

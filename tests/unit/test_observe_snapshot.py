@@ -94,7 +94,7 @@ def test_one_late_answer_costs_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
 
     monkeypatch.setattr(snapshot, "take", take)
     seen = SimpleNamespace(site=SimpleNamespace(clock=clock), waiting=nullcontext, tell=lambda waiting_for, saw: None)
-    seen.looked, seen.look = 0, lambda: None
+    seen.keep_looking = lambda: None
     observer = cast("Observer", seen)
     assert patiently(observer) is FOUND
     begin = clock.mono
