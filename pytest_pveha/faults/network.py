@@ -460,8 +460,8 @@ def check_addresses(name: str, addresses: Iterable[str], network: str = "a coros
     for address in addresses:
         if not is_address(address):
             raise PreflightRefused(
-                f"corosync calls a link of {name} {address!r}, which is no IP address: rules cannot name it; "
-                f"write addresses into corosync.conf"
+                f"corosync calls a link of {name} {address!r}, which doesn't resolve to one IP address: "
+                f"rules cannot name it; write addresses into corosync.conf"
             )
 
 
@@ -469,8 +469,8 @@ def check_device(host: str) -> None:
     """Raise PreflightRefused if the quorum device's host isn't an IP address, so that rules can't name it."""
     if not is_address(host):
         raise PreflightRefused(
-            f"corosync calls the quorum device's machine {host!r}, which is no IP address: rules cannot name it; write "
-            f"its address into corosync.conf"
+            f"corosync calls the quorum device's machine {host!r}, which doesn't resolve to one IP address: "
+            f"rules cannot name it; write its address into corosync.conf"
         )
 
 

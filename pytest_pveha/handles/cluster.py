@@ -16,6 +16,7 @@ from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles import access, services, vm_counts
 from pytest_pveha.handles.guest_devices import Hardware, hardware
 from pytest_pveha.handles.json_reply import JsonObject, an_object, kind, once, some_rows
+from pytest_pveha.handles.node import Node
 from pytest_pveha.wire.pve_api import PveApi, Reply, api_path
 
 FRESH = 30
@@ -244,8 +245,11 @@ class Cluster:
     proxmox: ClassVar[bool] = True
     """Whether the site has Proxmox."""
 
-    def __init__(self, api: PveApi) -> None:
+    def __init__(self, api: PveApi, nodes: Iterable[Node] = ()) -> None:
+        """``nodes`` are asked for the addresses of names in corosync.conf."""
         self._api = api
+        self._resolvers = tuple(nodes)
+        self._resolved: dict[str, str] = {}
 
     def close(self) -> None:
         """Close the connections to the API."""
@@ -486,15 +490,20 @@ class Cluster:
         return once(((_named(row), row.count("nodeid", 0)) for row in self._rows(path, deadline)), f"GET {path}")
 
     def ring_addresses(self, deadline: Deadline) -> dict[str, tuple[str, ...]]:
-        """Return each node's addresses on the corosync links, in the order of the links."""
+        """Return each node's addresses on the corosync links, in the order of the links.
+
+        Names are resolved on the nodes. One that doesn't have exactly one address stays.
+        """
         path = "/cluster/config/nodes"
-        return once(
-            (
-                (_named(row), tuple(row.word(key) for key in sorted(row.values) if _RING.fullmatch(key)))
-                for row in self._rows(path, deadline)
-            ),
-            f"GET {path}",
-        )
+        return once(((_named(row), self._links(row, deadline)) for row in self._rows(path, deadline)), f"GET {path}")
+
+    def _links(self, row: JsonObject, deadline: Deadline) -> tuple[str, ...]:
+        """Return the addresses in a node's row of corosync's list. They are remembered: a node may be down later."""
+        hosts = [row.word(key) for key in sorted(row.values) if _RING.fullmatch(key)]
+        for host in hosts:
+            if host not in self._resolved and (found := services.one_address(self._resolvers, host, deadline)) != host:
+                self._resolved[host] = found
+        return tuple(self._resolved.get(host, host) for host in hosts)
 
     def totem(self, deadline: Deadline, nodes: int) -> Totem:
         """Return the token timeout: token + (nodes − 2) × token_coefficient from three nodes on, corosync.conf(5)."""

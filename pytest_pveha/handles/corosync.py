@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.services import one_address
 from pytest_pveha.handles.shell import all_of, ending_by, quote
 from pytest_pveha.handles.shell_reading import Reading
 from pytest_pveha.wire.ssh import CommandResult
@@ -233,12 +234,12 @@ def device_state(node: Node, deadline: Deadline) -> str:
 
 
 def device_host(node: Node, deadline: Deadline) -> tuple[str, int]:
-    """Return host and port where the node's daemon connects to qnetd."""
+    """Return address and port where the node's daemon connects to qnetd. A name without one address stays."""
     text = node.command(deadline, *ending_by(deadline), "corosync-qdevice-tool", "-s")
     host = _HOST.search(text)
     if host is None:
         raise ProtocolError(f"node {node.name}: `corosync-qdevice-tool -s` names no host: {text.strip()[:200]}")
-    return host["host"].strip("[]"), int(host["port"])
+    return one_address([node], host["host"].strip("[]"), deadline), int(host["port"])
 
 
 def write_refused(node: Node, path: str, deadline: Deadline) -> str | None:

@@ -24,7 +24,6 @@ TRY: Final = 4.0
 """Seconds that one node may take to answer while there are others to ask."""
 
 _KEY = re.compile(r"^(?P<key>\S+) \((?P<type>\w+)\) = (?P<value>.*)$")
-_RING = re.compile(r"ring[0-7]_addr")
 _T = TypeVar("_T")
 
 
@@ -57,7 +56,7 @@ class BareCluster(Cluster):
     proxmox: ClassVar[bool] = False
 
     def __init__(self, nodes: Nodes, api: NoApi) -> None:
-        super().__init__(api)
+        super().__init__(api, nodes)
         self._nodes = nodes
 
     @property
@@ -90,10 +89,7 @@ class BareCluster(Cluster):
         return {row.name("name"): row.count("nodeid") for row in self._list(deadline)}
 
     def ring_addresses(self, deadline: Deadline) -> dict[str, tuple[str, ...]]:
-        return {
-            row.name("name"): tuple(row.word(key) for key in sorted(row.values) if _RING.fullmatch(key))
-            for row in self._list(deadline)
-        }
+        return {row.name("name"): self._links(row, deadline) for row in self._list(deadline)}
 
     def totem(self, deadline: Deadline, nodes: int) -> Totem:
         """Return the times that corosync derived from its configuration and the number of nodes."""

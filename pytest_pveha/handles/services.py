@@ -7,12 +7,12 @@ qm.conf(5); the REST schema of PVE 9 (``â€¦/agent/network-get-interfaces``, ``â€
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from ipaddress import IPv4Interface, IPv6Interface, ip_address, ip_interface
 
 from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.errors import ProtocolError, SiteError
 from pytest_pveha.handles.json_reply import some_rows
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.storages import MOUNTED_AT, mounts
@@ -59,6 +59,18 @@ def resolved(node: Node, host: str, deadline: Deadline) -> tuple[str, ...]:
         return plain
     lines = node.command(deadline, "getent", "ahosts", host).splitlines()
     return _remote(line.split()[0] for line in lines if line.split())
+
+
+def one_address(nodes: Iterable[Node], host: str, deadline: Deadline) -> str:
+    """Return the host's address, as the first node finds it that finds exactly one; otherwise the host as it is."""
+    with suppress(ValueError):
+        ip_address(host)
+        return host
+    for node in nodes:
+        with suppress(SiteError):
+            if len(addresses := resolved(node, host, deadline)) == 1:
+                return addresses[0]
+    return host
 
 
 def neighbours(node: Node, address: str, deadline: Deadline) -> frozenset[str]:

@@ -14,6 +14,7 @@ from pytest_pveha.inventory.simulated_ha import SimulatedGroup, SimulatedRule, g
 from pytest_pveha.inventory.simulated_storage import (
     SimulatedReplication,
     SimulatedStorage,
+    located,
     replication_spec,
     storages_spec,
 )
@@ -365,7 +366,9 @@ def _qdevice(inventory: Inventory) -> dict[str, Any]:
     device = inventory.quorum_device
     if device is None:
         return {}
-    return {"qdevice_host": device.host, "qdevice_room": device.room or "", "qdevice_switch": device.switch or ""}
+    address, name = located(device.host, "10.99.9.9")
+    machine = {"qdevice_host": address, "qdevice_name": name}
+    return {**machine, "qdevice_room": device.room or "", "qdevice_switch": device.switch or ""}
 
 
 def _ways(path: SimulatedPath) -> list[dict[str, Any]]:

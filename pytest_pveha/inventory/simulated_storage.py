@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from ipaddress import ip_address
 from typing import Annotated, Any, Literal
 
 from pydantic import Field
@@ -43,13 +44,25 @@ class SimulatedReplication(Block):
     """The job is switched off."""
 
 
+def located(host: str, otherwise: str) -> tuple[str, str]:
+    """Return a simulated server's address and name. One that is given by name has the address ``otherwise``."""
+    try:
+        ip_address(host)
+    except ValueError:
+        return otherwise, host
+    return host, ""
+
+
 def storages_spec(storages: Mapping[StorageId, SimulatedStorage]) -> list[dict[str, Any]]:
     """The storages as the simulator is told them."""
+    hosts = {name: one.server or "10.99.8.8" for name, one in storages.items() if one.type in ("nfs", "iscsi")}
+    servers = {host: located(host, f"10.99.8.{number}") for number, host in enumerate(hosts.values(), 10)}
     return [
         {
             "name": name,
             "kind": storage.type,
-            "server": (storage.server or "10.99.8.8") if storage.type in ("nfs", "iscsi") else "",
+            "server": servers[hosts[name]][0] if name in hosts else "",
+            "server_name": servers[hosts[name]][1] if name in hosts else "",
             "soft": storage.soft,
             "timeo": storage.timeo,
             "retrans": storage.retrans,

@@ -219,6 +219,8 @@ class StorageSpec:
     kind: str
     server: str = ""
     """The address of its server (nfs, iscsi)."""
+    server_name: str = field(default="", kw_only=True)
+    """The server's name in storage.cfg and /etc/hosts; empty if it is known by its address."""
     soft: bool = False
     """nfs: whether the mount gives up after its retries, instead of trying for ever."""
     timeo: int = 600
@@ -232,6 +234,11 @@ class StorageSpec:
         _known(f"storage {self.name}: kind", self.kind, STORAGE_KINDS)
         if self.kind in SERVED and not self.server:
             raise ValueError(f"storage {self.name}: {self.kind} needs the address of its server")
+
+    @property
+    def host(self) -> str:
+        """The server as storage.cfg names it."""
+        return self.server_name or self.server
 
     @property
     def shared(self) -> bool:
@@ -326,6 +333,8 @@ class SiteSpec:
     """The quorum device's algorithm, ``ffsplit`` or ``lms``; empty for none."""
     qdevice_host: str = "10.99.9.9"
     """The address of the machine that runs qnetd."""
+    qdevice_name: str = ""
+    """Its name in corosync.conf and /etc/hosts; empty if it is known by its address."""
     qdevice_room: str = ""
     """The room of that machine."""
     qdevice_switch: str = ""

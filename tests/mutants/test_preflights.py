@@ -414,11 +414,11 @@ DIRECT = (
     Direct(
         "network.py",
         split("pve1.lan"),
-        "corosync calls a link of pve1 'pve1.lan', which is no IP address: rules cannot name it; write addresses into "
-        "corosync.conf",
+        "corosync calls a link of pve1 'pve1.lan', which doesn't resolve to one IP address: rules cannot name it; "
+        "write addresses into corosync.conf",
     ),
     Direct("network.py", QdeviceLoss("pveha-0", ("pve1",), "qnetd.lan", 5403),
-           "corosync calls the quorum device's machine 'qnetd.lan', which is no IP address"
+           "corosync calls the quorum device's machine 'qnetd.lan', which doesn't resolve to one IP address"
            ": rules cannot name it; write its address into corosync.conf"),
     Direct("storage.py", silent("192.0.2.77"),
            "pve1 does not reach 192.0.2.77, port 2049, the server of storage shared, before anything is broken"),
@@ -432,7 +432,7 @@ DIRECT = (
     Direct("rooms.py", FeedCut("feed-x", ()),
            "no node hangs on feed feed-x alone: nothing of it can be switched off"),
     Direct("network.py", RoomCut("pveha-0", ("pve1",), ("pve2",), TWO, "qnetd.lan", 5403),
-           "corosync calls the quorum device's machine 'qnetd.lan', which is no IP address"
+           "corosync calls the quorum device's machine 'qnetd.lan', which doesn't resolve to one IP address"
            ": rules cannot name it; write its address into corosync.conf"),
     Direct("rooms.py", SwitchLoss("pveha-0", "sw-1", ("pve1",), (), TWO),
            "nothing of the cluster goes over sw-1 alone: neither a corosync link nor the quorum device, so it could "
@@ -441,7 +441,7 @@ DIRECT = (
            "2 of 2 corosync links of pve1 go over sw-1 alone: without it every node would be by itself, all would lose "
            "quorum, and the site would reset itself; give corosync a link over another switch"),
     Direct("network.py", SwitchLoss("pveha-0", "sw-1", ("pve1",), (), TWO, device="qnetd.lan", port=5403),
-           "corosync calls the quorum device's machine 'qnetd.lan', which is no IP address"
+           "corosync calls the quorum device's machine 'qnetd.lan', which doesn't resolve to one IP address"
            ": rules cannot name it; write its address into corosync.conf"),
     Direct("rooms.py", SwitchLoss("pveha-0", "sw-1", ("pve1",), (0,), TWO),
            "no corosync link of pve1 but those over sw-1 is up to every node: without it the node would be cut off"),

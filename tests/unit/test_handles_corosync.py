@@ -9,6 +9,8 @@ import pytest
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles import corosync
+from pytest_pveha.handles.cluster import Cluster
+from pytest_pveha.handles.json_reply import JsonObject
 from pytest_pveha.handles.node import Node
 from pytest_pveha.wire.ssh import CommandResult, Ssh
 
@@ -129,3 +131,19 @@ def test_votes_without_quorum_and_with_a_silent_device() -> None:
     silent = head.format(flags="Qdevice ") + "    Nodeid      Votes    Qdevice Name\n" + rows
     said = corosync.quorum(node(silent, 2), CLOCK.deadline(1))
     assert said == corosync.Quorum(False, 1, 3, 1, 2, frozenset({"Qdevice"}), 0)
+
+
+@pytest.mark.parametrize(
+    ("found", "address"),
+    [(["10.9.0.9"], "10.9.0.9"), (["10.9.0.9", "fd77::90"], "n2.lan"), (["127.0.1.1"], "n2.lan"), ([], "n2.lan")],
+)
+def test_a_name_in_the_ring_stands_for_its_one_address(found: list[str], address: str) -> None:
+    """A node that doesn't know the name leaves it to the next. Later nobody is asked: the nodes may be down."""
+    told = node("".join(f"{one} STREAM n2.lan\n{one} DGRAM\n" for one in found))
+    cluster = Cluster(None, [node("", status=2), told])
+    cluster._rows = lambda path, deadline: [
+        JsonObject(path, {"name": "n2", "ring0_addr": "n2.lan", "ring1_addr": "::2"})
+    ]
+    assert cluster.ring_addresses(CLOCK.deadline(1)) == {"n2": (address, "::2")}
+    told.ssh.run = node("", status=2).ssh.run
+    assert cluster.ring_addresses(CLOCK.deadline(1)) == {"n2": (address, "::2")}

@@ -27,7 +27,7 @@ from stretched_site import (
 from warm_start import LIMIT
 from whole_run import ROOT, Outcome
 
-from tests.storage_sites import ISCSI, NFS, PLAIN_ZFS, REPLICATED, STORAGES
+from tests.storage_sites import ISCSI, PLAIN_ZFS, REPLICATED, STORAGES
 
 SUITES = ROOT / "suites"
 EVERY = ""
@@ -322,7 +322,7 @@ VARIANTS: Sequence[Variant] = (
         {
             "nodes": nodes(3),
             "guests": MIXED,
-            "quorum_device": {"host": "192.0.2.9", "algorithm": "lms"},
+            "quorum_device": {"host": "qnetd.example.org", "algorithm": "lms"},
         },
         {
             "guests": [
@@ -429,7 +429,7 @@ VARIANTS: Sequence[Variant] = (
     Variant("ceph-1-osd-a-host", *on_ceph(osds_per_node=1), quick=f"{REBUILT}[other-1]"),
     Variant("ceph-4-osds-a-host", *on_ceph(osds_per_node=4), quick=f"{REBUILT}[other-1]"),
     Variant("ceph-stretched", *stretched_ceph(), quick=NETWORK.format("cluster")),
-    Variant("on-nfs", STORAGES, NFS, quick=SILENT),
+    Variant("on-nfs", STORAGES, {"storages": {"vault": {"type": "nfs", "server": "nas.example.org"}}}, quick=SILENT),
     Variant("on-iscsi", STORAGES, ISCSI, quick=SILENT),
     Variant("replicated", REPLICATED, PLAIN_ZFS, quick=f"{FAILOVER}[other-1]"),
 )  # fmt: skip

@@ -57,13 +57,16 @@ def _configured(world: World, storage: Storage) -> dict[str, Any]:
     match storage.kind:
         case "nfs":
             where = {
-                "server": storage.spec.server,
+                "server": storage.spec.host,
                 "export": EXPORT.format(name=storage.name),
                 "path": f"/mnt/pve/{storage.name}",
             }
             known |= {**where, "options": mount_options(storage)}
         case "iscsi":
-            known |= {"portal": storage.spec.server, "target": f"iqn.2003-01.example:{storage.name}"}
+            known |= {
+                "portal": storage.spec.host,
+                "target": f"iqn.2003-01.example:{storage.name}",
+            }
         case "rbd":
             known |= {"pool": storage.name, "krbd": 0}
         case "cephfs":

@@ -177,7 +177,7 @@ class Facts:
             "Algorithm": "Fifty-Fifty split" if device.algorithm == "ffsplit" else "LMS",
             "Last poll call": f"{date_text(self.now)} (cast vote)",
             "Model": "Net",
-            "QNetd host": f"{self.world.spec.qdevice_host}:5403",
+            "QNetd host": f"{self.world.spec.qdevice_name or self.world.spec.qdevice_host}:5403",
             "State": device.state(self.node),
             "Tie-breaker": "Node with lowest node ID",
         }

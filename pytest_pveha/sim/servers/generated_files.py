@@ -143,6 +143,9 @@ def _network(facts: Facts) -> str:
 
 def _hosts(facts: Facts) -> str:
     rows = "".join(f"{known_at(facts, node)} {node.name}\n" for node in facts.world.nodes.values())
+    spec = facts.world.spec
+    servers = {spec.qdevice_name: spec.qdevice_host} | {one.server_name: one.server for one in spec.storages}
+    rows += "".join(f"{address} {name}\n" for name, address in servers.items() if name)
     return f"127.0.0.1 localhost.localdomain localhost\n{rows}"
 
 
@@ -222,7 +225,8 @@ def _device(facts: Facts) -> str:
         return ""
     return (
         f"  device {{\n    model: net\n    net {{\n      algorithm: {device.algorithm}\n"
-        f"      host: {spec.qdevice_host}\n      tls: on\n    }}\n    votes: {device.votes}\n  }}\n"
+        f"      host: {spec.qdevice_name or spec.qdevice_host}\n      tls: on\n    }}\n"
+        f"    votes: {device.votes}\n  }}\n"
     )
 
 

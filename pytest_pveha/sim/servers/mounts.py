@@ -48,7 +48,7 @@ def mounts(facts: Facts) -> list[Mount]:
                 f"timeo={storage.spec.timeo},retrans={storage.spec.retrans},sec=sys,clientaddr={facts.address(facts.node)},"
                 f"local_lock=none,addr={storage.spec.server}"
             )
-            source = f"{storage.spec.server}:{EXPORT.format(name=storage.name)}"
+            source = f"{storage.spec.host}:{EXPORT.format(name=storage.name)}"
             mounted.append(Mount(source, f"/mnt/pve/{storage.name}", "nfs4", options))
     return mounted
 

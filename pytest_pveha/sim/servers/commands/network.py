@@ -35,6 +35,8 @@ def _ping(call: Invocation) -> Result:
     world, paths, ceph = call.facts.world, call.facts.world.paths, call.facts.world.ceph
     if host in world.nodes:
         host = world.network.address(world.nodes[host])
+    elif host == world.spec.qdevice_name:
+        host = world.spec.qdevice_host
     if ceph is not None and (holder := ceph.network.holder(host)):
         room, heard = world.nodes[holder].spec.room, ceph.network.echoed(call.facts.node.name, host)
     elif world.network.node_at(host) is not None or host == world.spec.qdevice_host:
