@@ -160,9 +160,12 @@ def _managers(observer: Observer) -> Answer:
 
 
 def _present_complaints(observer: Observer) -> Answer:
-    """Ceph reports no problem other than those that outlast their cause."""
+    """Ceph reports no problem other than those that outlast their cause.
+
+    Its flags are left to the audit ``settings``, which knows whether a colleague set them.
+    """
     status = ceph_map.status(observer)
-    names = [name for name in status.checks if not _OUTLASTING.fullmatch(name)]
+    names = [name for name in status.checks if name != "OSDMAP_FLAGS" and not _OUTLASTING.fullmatch(name)]
     return no("; ".join(f"{name}: {status.messages.get(name, '')}" for name in names)) if names else yes(status.health)
 
 

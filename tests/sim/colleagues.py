@@ -220,3 +220,12 @@ def vms_power_themselves_off(site: Site) -> None:
 def containers_power_themselves_off(site: Site) -> None:
     for ha in (True, False):
         _once_a_node_is_lost(site, 20.0, lambda ha=ha: site.shut_guest_down(_bystander(site, "ct", ha=ha)[0]))
+
+
+@defect("a colleague pauses Ceph's scrubbing in the web interface")
+def pauses_scrubbing(site: Site) -> None:
+    def act() -> None:
+        site.world.ceph.set_flag("nodeep-scrub", True)
+        _clicked(site, next(node for node in site.nodes if node.running), "PUT", "/cluster/ceph/flags/nodeep-scrub")
+
+    _once_a_node_is_lost(site, 30.0, act)

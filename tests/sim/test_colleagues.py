@@ -127,3 +127,13 @@ def test_answers_whose_times_vary_are_timed_longer(name: str) -> None:
         inventory = here.inventory(boot_seconds=40, defects=[colleagues.planted(here.folder, "answers_vary")])
         outcome = whole_run.run(inventory, here, "-k", "other-1", suites=SUITE.with_name(name))
     assert outcome.exit_code == 0, outcome.output
+
+
+@pytest.mark.proof
+def test_a_flag_of_ceph_that_a_colleague_set_is_no_harm() -> None:
+    """Ceph warns of it, and the run leaves it set."""
+    with whole_run.place() as here:
+        inventory = here.inventory({"ceph": {}}, defects=[colleagues.planted(here.folder, "pauses_scrubbing")])
+        outcome = whole_run.run(inventory, here, "-k", "other-1", suites=SUITE)
+    assert outcome.test("other-1")["verdict"] == "accepted", outcome.output
+    assert "by somebody else: Ceph flags: nothing → nodeep-scrub" in outcome.verdict["left"]["surroundings"]
