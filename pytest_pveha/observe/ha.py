@@ -51,6 +51,10 @@ def membership_lost(victim: Node) -> Condition:
     return Condition(f"the cluster notices that {victim.name} is gone", ask)
 
 
+_MOVED = ("recover service '", "' to 'started'")
+"""What the CRM logs after a fence. Only a journal that has one of these lines would have the fence's, too."""
+
+
 def fenced(victim: Node) -> Condition:
     """The HA manager has fenced the node: it has the dead node's agent lock, and its journal says so.
 
@@ -69,7 +73,7 @@ def fenced(victim: Node) -> Condition:
             return no(f"node {victim.name} is {view.manager.nodes.get(victim.name)}; still there: {states}")
         others = observer.site.nodes - {victim}
         answer = find_in_journals(observer, others, line)
-        if answer.verdict == "no" and find_in_journals(observer, others, "service '").verdict == "no":
+        if answer.verdict == "no" and all(find_in_journals(observer, others, text).verdict != "yes" for text in _MOVED):
             return cant_tell("its services were moved, but no CRM journal says so: the master's journal has a gap")
         if answer.verdict == "no":
             return no(f"its services were moved, but no CRM journal says {line!r}: recovered without a fence")

@@ -189,6 +189,22 @@ def journals_have_a_gap(site: Site) -> None:
 
 
 @defect(
+    "the CRM master's journal stores nothing more once a lost node's services wait for its fence",
+    "the burst of lines fills /var",
+    caught_by=_POWER_LOSS,
+    verdict="inconclusive",
+    cause=r"the master's journal has a gap",
+    long=True,
+)
+def journal_ends_before_the_fence(site: Site) -> None:
+    def stores(usually: bool, node: Node) -> bool:
+        waiting = any("to 'fence'" in line.text for line in node.journal)
+        return usually and not (waiting and any(not other.running for other in site.nodes))
+
+    site.replace("journal_stores", stores)
+
+
+@defect(
     "while a node has no power, the journal of one that isn't CRM master stores nothing",
     "journald forwards to a log server on the lost node, and blocks",
     caught_by=_POWER_LOSS,
