@@ -198,7 +198,7 @@ def relapses(test: TestFacts) -> Iterator[Breach]:
         wanted, costly = history.asked_for(test, sid), _costly(test, sid)
         starts = [start for start in history.starts(test, sid) if not touches(start, wanted)]
         if again := _beyond(starts, costly, min(faults)):
-            yield Breach(sid, again, "after its recovery it was started again")
+            yield Breach(sid, again, "after its recovery it ended and had to be started again")
             continue
         if trouble := _unsteady(test, sid):
             yield Breach(sid, 1, trouble)
@@ -206,7 +206,7 @@ def relapses(test: TestFacts) -> Iterator[Breach]:
         for away in history.interruptions(test, sid):
             if again := _beyond([one.span for one in away], costly, min(faults)):
                 why = "it rebooted inside its QEMU and" if test.told(f"reboots/{sid}") else "it"
-                yield Breach(sid, again, f"after its recovery {why} did not answer again, {away[-1].words}")
+                yield Breach(sid, again, f"after its recovery {why} fell silent once more, {away[-1].words}")
                 break
 
 

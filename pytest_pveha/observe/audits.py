@@ -202,10 +202,12 @@ def _configuration(scene: Scene) -> Answer:
     result = configuration.compare(observer, found, scene.found.configured_at, seen[0])
     if result.lost:
         return no("; ".join([*result.lost, *result.unexplained]))
+    if result.unexplained and not result.unread:
+        return no(f"{'; '.join(result.unexplained)}; no API request and no task explains it")
     if unread := configuration.unread(found, seen[0]):
         return cant_tell(f"can no longer be read: {', '.join(unread)}")
     if result.unexplained:
-        return cant_tell(f"{'; '.join(result.unexplained)}; no API request and no task explains it")
+        return cant_tell(f"{'; '.join(result.unexplained)}; {', '.join(result.unread)} might say who did that")
     return yes(f"as found, but for what others did: {'; '.join(result.theirs)}" if result.theirs else "as found")
 
 

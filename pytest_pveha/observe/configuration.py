@@ -191,35 +191,38 @@ def unread(found: Configured, now: Configured) -> list[str]:
     return [*lost, *(["the cluster's files"] if _FILES in found and _FILES not in now else []), *["pools"] * pools]
 
 
-def writes(observer: Observer, since: float) -> list[configuration.Write]:
-    """Return the requests that changed something since then (epoch s), by the logs of all nodes that answer."""
-    site = observer.site
+def writes(observer: Observer, since: float) -> tuple[list[configuration.Write], list[str]]:
+    """Return the requests that changed something since then (epoch s), and the logs that couldn't be read."""
+    site, unread = observer.site, []
     found: list[configuration.Write] = []
     for node in site.nodes:
-        with suppress(SiteError):
+        try:
             found += configuration.writes(node, since - SLACK, site.clock.deadline(READING))
-    return configuration.itemised(found)
+        except SiteError:
+            unread.append(f"the access log of {node.name}")
+    return configuration.itemised(found), unread
 
 
-def by_whom(observer: Observer, since: float, differing: Iterable[Change]) -> dict[Change, str]:
-    """Return who made these changes, as far as an access log or a task says so. Asks only if there are any.
+def by_whom(observer: Observer, since: float, differing: Iterable[Change]) -> tuple[dict[Change, str], list[str]]:
+    """Return who made these changes, as far as an access log or a task says so; and what couldn't be read for that.
 
-    What was explained once is remembered, because the cluster soon forgets its tasks.
+    Asks only if there are changes. What was explained once is remembered, because the cluster soon forgets its tasks.
 
     Args:
         since: when the configuration was read first (epoch s of our clock).
     """
     differing, site = list(differing), observer.site
     if not differing or not site.cluster.proxmox:
-        return {}
-    requests = writes(observer, since)
-    tasks: list[tuple[str, str, str]] = []
-    with suppress(SiteError):
+        return {}, []
+    requests, unread = writes(observer, since)
+    try:
         recent = site.cluster.recent_tasks(since - SLACK, site.clock.deadline(READ))
-        tasks = [(task.type, task.id, task.user) for task in recent]
+    except SiteError:
+        recent, unread = (), [*unread, "the cluster's tasks"]
+    tasks = [(task.type, task.id, task.user) for task in recent]
     known = observer.changed_by_people
     known |= {change: who for change in differing if (who := next(_makers(change, requests, tasks), None))}
-    return {change: known[change] for change in differing if change in known}
+    return {change: known[change] for change in differing if change in known}, unread
 
 
 def _makers(
@@ -268,15 +271,17 @@ class Comparison:
     lost: tuple[str, ...] = ()
     """Worse than before, and nobody is known to have done it."""
     unexplained: tuple[str, ...] = ()
-    """Different, and nobody is known to have done it. Somebody may have edited a file."""
+    """Different, and nobody is known to have done it."""
     theirs: tuple[str, ...] = ()
     """What other people did, with their names; and what is new or better."""
+    unread: tuple[str, ...] = ()
+    """Logs that might have explained more."""
 
 
 def compare(observer: Observer, found: Configured, since: float, now: Configured) -> Comparison:
     """Compare what is configured with how it was found at that time (epoch s of our clock)."""
     differing = changes(found, now)
-    makers = by_whom(observer, since, differing)
+    makers, unread = by_whom(observer, since, differing)
     rest = [change for change in differing if change not in makers]
     lost = [change for change in rest if change.is_loss]
     open_questions = [change for change in rest if change.is_of_file]
@@ -286,6 +291,7 @@ def compare(observer: Observer, found: Configured, since: float, now: Configured
         tuple(change.in_words for change in lost),
         tuple(change.in_words for change in open_questions),
         (*theirs, *better),
+        tuple(unread),
     )
 
 

@@ -77,7 +77,8 @@ def settings_as_left(observer: Observer, found: Snapshot, now: Mapping[str, str]
     }
     known = observer.changed_by_people
     if found.configured_at and any((key, now.get(key)) not in known for key in paths):
-        for write in configuration.writes(observer, found.configured_at):
+        writes, _ = configuration.writes(observer, found.configured_at)
+        for write in writes:
             known |= {(key, now.get(key)): write.who for key, path in paths.items() if re.fullmatch(path, write.path)}
     theirs = {key for key in paths if (key, now.get(key)) in known}
     return {key: text for key, text in found.settings.items() if key not in theirs} | {

@@ -110,5 +110,8 @@ def _question(check: Check, nodes: Nodes) -> Ask:
 
 
 def _together(answers: Mapping[Check, Answer]) -> Answer:
-    titled = {check.title: answer for check, answer in answers.items()}
+    titled = {
+        f"no longer true: {check.title}" if answer.verdict == "no" else check.title: answer
+        for check, answer in answers.items()
+    }
     return together(titled, f"{len(answers)} readiness checks pass again")

@@ -18,6 +18,7 @@ _RANK: Final = {"accepted": 0, "rejected": 2}
 """Accepted claims come before all others, rejected ones after them."""
 
 _NUMBER: Final = r"-?\d+(?:\.\d+)?"
+_NONE = "none allowed"
 _SECONDS: Final = re.compile(rf"(?<![\w.])(?:({_NUMBER}) to )?({_NUMBER}) s\b(?: \(({_NUMBER}) to ({_NUMBER})\))?")
 """A duration in a reason: ``300 s``, ``100 to 200 s``, ``757 s (756.7 to 757.3)``."""
 
@@ -76,7 +77,8 @@ def objective(claim: Mapping[str, Any], *, exact: bool = False) -> str:
 def statement(claim: Mapping[str, Any], *, exact: bool = False) -> str:
     """Return value, error bounds and objective: ``2 min 17 s (± 1.1 s), objective at most 4 min``."""
     bounds = _error(claim["value"], claim["low"], claim["high"], claim["unit"], exact=exact)
-    return f"{figure(claim, exact=exact)}{f' ({bounds})' if bounds else ''}, objective {objective(claim, exact=exact)}"
+    limit = _NONE if claim.get("op") == "none" else f"objective {objective(claim, exact=exact)}"
+    return f"{figure(claim, exact=exact)}{f' ({bounds})' if bounds else ''}, {limit}"
 
 
 def readable(reason: str, names: Mapping[str, str] | None = None) -> str:
@@ -104,6 +106,7 @@ def readable(reason: str, names: Mapping[str, str] | None = None) -> str:
     rules = {name.replace("_", " "): rule for name, rule in RULES.items()}
     text = "; ".join(map(_durations, reason.split("; ")))
     text = re.sub(rf"\b({'|'.join(rules)}) of (\S+) is (\d+), objective none", breach, text)
+    text = text.replace(", objective none", f", {_NONE}")
     measures = "|".join(map(re.escape, MEASURES))
     return re.sub(rf"\b({measures}) of (\S+) (?:is (?=-?\d|more than|at least)|(?=could not be measured))", claim, text)
 

@@ -83,7 +83,9 @@ def test_what_a_fault_leaves_behind_is_named() -> None:
     test = outcome.test("other-1")
     assert test["verdict"] == "rejected", outcome.output
     answers = {line.data["audit"]: line.data for line in outcome.journal if line.kind == "audit"}
-    assert re.fullmatch(r"Each node can write to its own disk: pve\d has 4 MiB left", answers["ready"]["saw"])
+    assert re.fullmatch(
+        r"no longer true: Each node can write to its own disk: pve\d has 4 MiB left", answers["ready"]["saw"]
+    )
     told = answers["configuration"]["saw"]
     for words in (
         "/etc/corosync/corosync.conf: the cluster's → not the cluster's",
@@ -97,10 +99,10 @@ def test_what_a_fault_leaves_behind_is_named() -> None:
 
 
 @pytest.mark.proof
-def test_a_changed_guest_alone_leaves_the_test_open() -> None:
-    """`recovered-with-half-the-memory`: neither a request nor a task explains it, and somebody may have edited it."""
+def test_a_changed_guest_alone_fails_the_test() -> None:
+    """`recovered-with-half-the-memory`: neither a request nor a task explains it."""
     outcome, _ = played(defects=["recovered-with-half-the-memory"])
-    assert outcome.test("other-1")["verdict"] == "inconclusive", outcome.output
+    assert outcome.test("other-1")["verdict"] == "rejected", outcome.output
     assert "vm:101: memory differs" in outcome.test("other-1")["reason"]
 
 

@@ -46,7 +46,7 @@ def test_durations_are_as_precise_as_people_read_them(seconds: float, text: str)
             "backup_age of vm:101 is 21614.5 s (21614 to 21615), objective at most 7200 s",
             "mail (vm:101): backup age 6 h (± 0.5 s), objective at most 2 h",
         ),
-        ("collateral_resets of cluster is 1, objective none", "other nodes reset 1, objective none"),
+        ("collateral_resets of cluster is 1, objective none", "other nodes reset 1, none allowed"),
         ("late recoveries of vm:7 is 1, objective none", "vm:7 recovered too late"),
         ("relapses of vm:101 is 3, objective none: why", "mail (vm:101) relapsed: why"),
         ("forgotten writes of vm:7 is 12, objective none", "vm:7 lost 12 of its writes"),

@@ -12,13 +12,14 @@ from typing import Any, cast
 import pytest
 
 from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.errors import ProtocolError, Unreachable
 from pytest_pveha.handles import configuration as files
 from pytest_pveha.handles.cluster import RecentTask
 from pytest_pveha.handles.configuration import MOUNTED, OTHER, RUNS, SAME, Write, digests
+from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell_reading import Answers, Reading
-from pytest_pveha.observe import configuration
+from pytest_pveha.observe import audits, configuration
 from pytest_pveha.observe.configuration import Change, changes, compare, unread
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.wire.ssh import CommandResult
@@ -212,9 +213,9 @@ def test_who_changed_it(
     tasks = [RecentTask(task, "101", "root@pam")] if task else []
     there = observer(writes, tasks, monkeypatch)
     change = Change(part, item, "2", "1")
-    assert (change in configuration.by_whom(there, 5.0, [change])) is explained
+    assert (change in configuration.by_whom(there, 5.0, [change])[0]) is explained
     tasks.clear()
-    assert (change in configuration.by_whom(there, 5.0, [change])) is explained, "the cluster forgets its tasks"
+    assert (change in configuration.by_whom(there, 5.0, [change])[0]) is explained, "the cluster forgets its tasks"
 
 
 LOG = """{"data": [{"uid": 9, "time": 20, "pri": 6, "tag": "qm", "pid": 7, "node": "n2", "user": "eve@pam", "msg":
@@ -280,7 +281,7 @@ def test_only_what_was_typed_is_explained(
     """`qm set` logs its options."""
     there = observer([Write("root@pam", 10.0, "/nodes/n1/qemu/101/config", frozenset({typed}))], [], monkeypatch)
     change = Change("vm:101", item, "2", "1")
-    assert (change in configuration.by_whom(there, 5.0, [change])) is explained
+    assert (change in configuration.by_whom(there, 5.0, [change])[0]) is explained
 
 
 def test_what_others_did_is_reported_with_their_names(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -291,3 +292,25 @@ def test_what_others_did_is_reported_with_their_names(monkeypatch: pytest.Monkey
     assert result.theirs == ("storage.cfg: nfs: vault differs (eve@pam)",)
     assert result.unexplained == ("vm:101: memory differs",)
     assert result.lost == tuple(f"pool rbd: {was} → none" for was in ("crush_rule: 0", "min_size: 2", "size: 3"))
+
+
+@pytest.mark.parametrize(("readable", "verdict"), [(True, "no"), (False, "cant_tell")])
+def test_a_change_that_nobody_made_is_harm_if_all_logs_were_read(readable, verdict, monkeypatch) -> None:
+    """The log of a node that doesn't answer may have the request."""
+    there = observer([], [], monkeypatch)
+    there.site.nodes = Nodes([SimpleNamespace(name="n1")])
+
+    def writes(node, since, deadline):
+        if not readable:
+            raise Unreachable("n1 is silent")
+        return []
+
+    monkeypatch.setattr(files, "writes", writes)
+    monkeypatch.setattr(
+        configuration, "read", lambda observer, names: {**FOUND, "vm:101": {**FOUND["vm:101"], "x": "1"}}
+    )
+    monkeypatch.setattr(audits, "wait_until", lambda condition, within, observer, every: condition.ask(observer))
+    (audit,) = (audit for audit in audits.CLUSTER if audit.name == "configuration")
+    answer = audit.ask(SimpleNamespace(found=SimpleNamespace(configuration=FOUND, configured_at=5.0), observer=there))
+    assert answer.verdict == verdict
+    assert answer.saw.startswith("vm:101: x is new")

@@ -42,7 +42,7 @@ def test_nodes_are_asked_after_their_boot_and_the_others_at_the_end(site):
     assert site.asked == ["cluster"]
     site.boots["boot_id/n1"], site.wrong["n2"] = "b", "n2 is wrong"
     assert site.checks.after_test().verdict == "yes"
-    assert site.checks.at_the_end(patient=True) == (no("Nodes: n2 is wrong"),) * 2
+    assert site.checks.at_the_end(patient=True) == (no("no longer true: Nodes: n2 is wrong"),) * 2
     assert site.asked == ["cluster", "cluster", "n1", "n2"]
 
 
@@ -51,7 +51,7 @@ def test_a_failure_counts_against_one_test(site):
     site.wrong["cluster"] = "a link is down"
     assert [site.checks.after_test().verdict for _ in range(2)] == ["no", "yes"]
     everything, news = site.checks.at_the_end(patient=True)
-    assert (everything, news.verdict) == (no("Cluster: a link is down"), "yes")
+    assert (everything, news.verdict) == (no("no longer true: Cluster: a link is down"), "yes")
     assert site.waits == ["Cluster"]
     site.wrong["cluster"] = "two links are down"
     assert site.checks.after_test() == no("Cluster: two links are down")

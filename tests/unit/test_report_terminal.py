@@ -165,7 +165,7 @@ def test_junit_messages_begin_with_the_verdict() -> None:
         (None, 200.0, None, {"verdict": "inconclusive"}, "more than 200.0 s, objective 240 s"),
         (230.0, 220.0, 250.0, {"verdict": "inconclusive"}, "230.0 s (220.0 to 250.0 s), objective 240 s"),
         (90.0, 80.0, 99.0, {"verdict": "rejected"}, "90.0 s (80.0 to 99.0 s), objective at least 240 s"),
-        (None, 0, 2, {"censored": False, "unit": "count", "op": "none"}, "0 to 2, objective none"),
+        (None, 0, 2, {"censored": False, "unit": "count", "op": "none"}, "0 to 2, none allowed"),
         (0, 0, 0, {"unit": "count", "objective": 0}, "0, objective 0"),
         (None, None, None, {"objective": None}, "unknown, objective not set"),
         (12.0, 12.0, 12.0, {"op": "at_least"}, "12.0 s, objective at least 240 s"),

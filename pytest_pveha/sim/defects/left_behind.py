@@ -75,7 +75,6 @@ def disk_not_mounted_after_boot(site: Site) -> None:
     "a guest that was recovered has half of its memory",
     "a hook script makes guests smaller to fit them on the nodes that are left",
     caught_by=_TEST,
-    verdict="inconclusive",
 )
 def recovered_with_half_the_memory(site: Site) -> None:
     halved: set[int] = set()
@@ -104,7 +103,6 @@ def scheduler_stays_down(site: Site) -> None:
     "after a node was lost, the first storage is switched off in storage.cfg",
     "a failover script disables what it thinks is broken",
     caught_by=_TEST,
-    verdict="inconclusive",
 )
 def storage_left_disabled(site: Site) -> None:
     def disabled(text: str | None, node: Node, path: str) -> str | None:
@@ -120,7 +118,6 @@ def storage_left_disabled(site: Site) -> None:
     "after a fence, HA no longer restarts the last guest that it manages",
     "a script sets `max_restart` to 0 to calm the cluster, and nobody sets it back",
     caught_by=_POWER_LOSS,
-    verdict="inconclusive",
     cause=r"HA resources: vm:\d+ differs \(none → max_restart 0\); no API request and no task explains it",
     long=True,
 )
@@ -179,7 +176,7 @@ def clock_ahead_after_boot(site: Site) -> None:
     "somebody set the MTU by hand, and never wrote it into /etc/network/interfaces",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    cause=r"audit ready found harm: Each node can migrate .*where an MTU is too small",
+    cause=r"audit ready found harm: no longer true: Each node can migrate .*where an MTU is too small",
     left="Each node can migrate guests to each other node.*",
     long=True,
 )
@@ -192,7 +189,7 @@ def small_mtu_after_boot(site: Site) -> None:
     "it boots from the other half of a mirror that has been out of date for months",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    cause=r"audit ready found harm: Every node runs the same Proxmox VE and kernel: .*9\.0\.3",
+    cause=r"audit ready found harm: no longer true: Every node runs the same Proxmox VE and kernel: .*9\.0\.3",
     left="Every node runs the same Proxmox VE and kernel.*",
     long=True,
 )
@@ -204,7 +201,6 @@ def older_version_after_boot(site: Site) -> None:
     "a node returns with another /etc/network/interfaces",
     "a configuration management writes its outdated template at each boot",
     caught_by=_POWER_LOSS,
-    verdict="inconclusive",
     cause=r"node pve\d: /etc/network/interfaces differs \(none → mtu 1400\); no API request and no task explains it",
     long=True,
 )

@@ -103,7 +103,7 @@ AGAIN = r"relapses of {} is \d+, objective none: {}"
     "it runs out of memory on its new node, or its disk returns errors under load",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    cause=AGAIN.format(r"vm:\d+", "after its recovery it was started again"),
+    cause=AGAIN.format(r"vm:\d+", "after its recovery it ended and had to be started again"),
 )
 def recovered_guest_dies_again(site: Site) -> None:
     def started(guest: Guest, node: Node, seconds: float) -> None:
@@ -118,7 +118,7 @@ def recovered_guest_dies_again(site: Site) -> None:
     "its storage isn't ready yet, and a script restarts whatever has stopped",
     caught_by="suites/nodes/test_clean_reboot.py::test_clean_reboot[other-1]",
     verdict="rejected",
-    cause=AGAIN.format(r"vm:107", "after its recovery it was started again"),
+    cause=AGAIN.format(r"vm:107", "after its recovery it ended and had to be started again"),
     site="stranger on the first node",
     long=True,
 )
@@ -139,7 +139,7 @@ def dies_after_its_start_at_boot(site: Site) -> None:
     "its address is taken by another machine for a while, or its caches are rebuilt",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    cause=AGAIN.format(r"vm:\d+", "after its recovery it did not answer again"),
+    cause=AGAIN.format(r"vm:\d+", "after its recovery it fell silent once more"),
 )
 def recovered_guest_pauses(site: Site) -> None:
     def pause(guest: Guest, node: Node, seconds: float) -> None:
@@ -156,7 +156,7 @@ def recovered_guest_pauses(site: Site) -> None:
     "a switch ignores its announcement, and sends to the old port until that entry expires",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    cause=AGAIN.format(r"vm:\d+", "after its recovery it did not answer again"),
+    cause=AGAIN.format(r"vm:\d+", "after its recovery it fell silent once more"),
     long=True,
 )
 def silent_on_the_way_home(site: Site) -> None:
@@ -175,7 +175,7 @@ def silent_on_the_way_home(site: Site) -> None:
     "its connections to a database on the lost node time out",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    cause=AGAIN.format(r"vm:\d+", r"after its recovery it did not answer again, for at least \d+ s \(http\)"),
+    cause=AGAIN.format(r"vm:\d+", r"after its recovery it fell silent once more, for at least \d+ s \(http\)"),
     site="web pages",
     long=True,
 )
@@ -194,7 +194,7 @@ def recovered_page_fails_again(site: Site) -> None:
     "two switch ports take turns in claiming its address",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    cause=AGAIN.format(r"vm:\d+", r"after its recovery it did not answer again, for at least \d s"),
+    cause=AGAIN.format(r"vm:\d+", r"after its recovery it fell silent once more, for at least \d s"),
     long=True,
 )
 def recovered_guest_flaps(site: Site) -> None:
@@ -229,7 +229,7 @@ def recovered_guest_wanders(site: Site) -> None:
     "its new node has less memory to spare",
     caught_by="suites/nodes/test_maintenance.py::test_maintenance_on_and_off[other-1]",
     verdict="rejected",
-    cause=AGAIN.format(r"ct:\d+", "after its recovery it was started again"),
+    cause=AGAIN.format(r"ct:\d+", "after its recovery it ended and had to be started again"),
     site="containers",
     long=True,
 )
