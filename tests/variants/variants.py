@@ -426,7 +426,12 @@ VARIANTS: Sequence[Variant] = (
     Variant("ceph-4-nodes", *on_ceph(4), quick=f"{REBUILT}[other-1]"),
     Variant("ceph-5-nodes", *on_ceph(5, fill=0.1), quick=NETWORK.format("public"), may=STOPPED),
     Variant("ceph-5-nodes-4-copies", *on_ceph(5, size=4, fill=0.1), quick=BESIDE_WORK),
-    Variant("ceph-1-osd-a-host", *on_ceph(osds_per_node=1), quick=f"{REBUILT}[other-1]"),
+    Variant(
+        "ceph-1-osd-a-host",
+        {**on_ceph()[0], "nodes": {name: {"room": name} for name in nodes(3)}},  # rooms that are called like hosts
+        on_ceph(osds_per_node=1)[1],
+        quick=f"{REBUILT}[other-1]",
+    ),
     Variant("ceph-4-osds-a-host", *on_ceph(osds_per_node=4), quick=f"{REBUILT}[other-1]"),
     Variant("ceph-stretched", *stretched_ceph(), quick=NETWORK.format("cluster")),
     Variant("on-nfs", STORAGES, {"storages": {"vault": {"type": "nfs", "server": "nas.example.org"}}}, quick=SILENT),

@@ -81,7 +81,13 @@ def size_text(number: float) -> str:
     return f"{value:.1f} {units[0]}" if value < 10 and units[0] != "B" else f"{value:.0f} {units[0]}"
 
 
+def room_buckets(ceph: Ceph) -> dict[str, list[str]]:
+    """Return the bucket of each room, with its hosts. A room that is called like a host gets another name."""
+    hosts = ceph.crush.hosts()
+    return {f"room-{room}" if room in hosts else room: below for room, below in ceph.crush.rooms().items() if room}
+
+
 def bucket_ids(ceph: Ceph) -> dict[str, int]:
     """Return the number of each bucket of the CRUSH map: the root, the hosts, then the rooms."""
-    names = [*ceph.crush.hosts(), *(room for room in ceph.crush.rooms() if room)]
+    names = [*ceph.crush.hosts(), *room_buckets(ceph)]
     return {"default": -1} | {name: -3 - 2 * number for number, name in enumerate(names)}

@@ -11,6 +11,7 @@ from pytest_pveha.sim.servers.ceph.common import (
     nonce,
     osd_address,
     osd_vector,
+    room_buckets,
     stamp,
     vector_text,
     version_text,
@@ -24,7 +25,7 @@ _TYPES = {"osd": 0, "host": 1, "room": 7, "datacenter": 8, "root": 11}
 
 def tree(ceph: Ceph) -> dict[str, Any]:
     """``ceph osd tree -f json``: from the root down, each bucket before what is below it."""
-    rooms = {room: hosts for room, hosts in ceph.crush.rooms().items() if room}
+    rooms = room_buckets(ceph)
     hosts = ceph.crush.hosts()
     ids = bucket_ids(ceph)
     nodes: list[dict[str, Any]] = []

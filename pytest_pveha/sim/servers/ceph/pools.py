@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from pytest_pveha.sim.servers.ceph.common import bucket_ids, since, stamp
+from pytest_pveha.sim.servers.ceph.common import bucket_ids, room_buckets, since, stamp
 from pytest_pveha.sim.world.ceph import Ceph, Pool
 from pytest_pveha.sim.world.ceph.crush import CrushRule
 
@@ -108,7 +108,7 @@ def _rule(ceph: Ceph, rule: CrushRule) -> dict[str, Any]:
     old = {} if since(ceph, "quincy") else {"ruleset": rule.number, "min_size": 1, "max_size": 10}
     ids = bucket_ids(ceph)
     if rule.per_room:  # as Ceph's documentation writes it for stretch mode: so many in each data center
-        parts = [(room, "chooseleaf_firstn", rule.per_room, "host") for room in ceph.crush.rooms() if room]
+        parts = [(room, "chooseleaf_firstn", rule.per_room, "host") for room in room_buckets(ceph)]
     elif rule.domain == "osd":
         parts = [("default", "choose_firstn", 0, "osd")]
     else:
