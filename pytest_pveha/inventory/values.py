@@ -20,7 +20,7 @@ _UNITS: Final = {
     **dict.fromkeys(("h", "hour", "hours"), 3600.0),
     **dict.fromkeys(("d", "day", "days"), 86400.0),
 }
-_DURATION: Final = r"\d{1,9}(\.\d{1,6})? ?(ms|s|min|h|d|milliseconds?|sec|seconds?|minutes?|hours?|days?)"
+_DURATION: Final = r"\d{1,9}(\.\d{1,20})? ?(ms|s|min|h|d|milliseconds?|sec|seconds?|minutes?|hours?|days?)"
 _LONGEST: Final = 3660 * 86400.0
 _SIZE: Final = r"\d{1,6} ?(MiB|GiB|TiB)"
 _SIZES: Final = {"MiB": 2**20, "GiB": 2**30, "TiB": 2**40}
