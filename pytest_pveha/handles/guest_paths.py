@@ -23,7 +23,8 @@ _WRITTEN = ("lxc.log.", "lxc.console.")
 """Keys whose files LXC creates."""
 _CREATED = frozenset({"-D", "-pidfile", "-qmp", "-monitor", "-debugcon"})
 """Options of QEMU whose argument names a file or socket that QEMU creates."""
-_PATH = re.compile(r"(?:^|[=:])(/.+)")
+_PATH = re.compile(r"(?:^|=|file://|:(?!//))(/.+)")
+"""A path in a part of QEMU's arguments. What follows the scheme of another URL is none."""
 _PASSED_THROUGH = re.compile(r"vfio-pci,.*\bhost=|usb-host\b")
 _ELSEWHERE = frozenset({"nfs", "nfs4", "cifs", "ceph", "ocfs2", "gfs2", "tmpfs"})
 """File systems that keep no data on a disk of the node. So do those of FUSE: pmxcfs, GlusterFS, sshfs."""

@@ -15,6 +15,7 @@ from pytest_pveha.handles.node import Node
 @pytest.mark.parametrize(
     ("args", "paths"),
     [
+        ("-smbios type=11,value=https://cfg.example.org/a/b -drive file=file:///srv/a.img", ["/srv/a.img"]),
         ("-fw_cfg name=opt/config,file=/srv/web.ign", ["/srv/web.ign"]),
         ("-drive 'file=/srv/my disk.raw,if=none' -kernel /boot/own", ["/srv/my disk.raw", "/boot/own"]),
         ("-device vfio-pci,sysfsdev=/sys/bus/mdev/devices/x", ["/sys/bus/mdev/devices/x"]),
