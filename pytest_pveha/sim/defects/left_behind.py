@@ -157,6 +157,21 @@ def hardware_clock_lost_with_the_power(site: Site) -> None:
 
 
 @defect(
+    "a node's BMC hangs for good once the node has booted",
+    "it shares its port with the node, whose driver takes that port for itself",
+    caught_by=_POWER_LOSS,
+    verdict="rejected",
+    cause=r"no longer true: Each node's BMC answers: that of pve\d doesn't",
+    left=".*Each node's BMC answers.*",
+    long=True,
+)
+def bmc_hangs_after_a_boot(site: Site) -> None:
+    hung: set[str] = set()
+    site.on("node_booted", lambda node: hung.add(node.name) if node.life else None)
+    site.replace("bmc_answers", lambda answers, node, protocol: answers and node.name not in hung)
+
+
+@defect(
     "a node returns with a clock that is twenty minutes ahead",
     "its hardware clock is wrong, and no time server answers",
     caught_by=_POWER_LOSS,
