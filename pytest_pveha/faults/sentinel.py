@@ -299,19 +299,22 @@ class Sentinel:
         return status == "stopped"
 
     def _wished(self, sid: str) -> bool:
-        """Whether somebody asked HA to stop the guest, or stopped, moved or removed one without HA.
+        """Whether somebody asked HA to stop or move the guest, or stopped, moved or removed one without HA.
 
         HA's own tasks have the same types, so they say nothing about guests under HA.
         """
         cluster, deadline = self.site.cluster, self.site.clock.deadline
         try:
             wanted = cluster.wanted(deadline(READ)).get(sid, "ignored")
-            if wanted != "ignored":
-                return wanted in ("stopped", "disabled")
+            if wanted in ("stopped", "disabled"):
+                return True
             tasks = cluster.recent_tasks(self._since, deadline(READ)) if cluster.proxmox else ()
         except SiteError:
             return False
-        return any(task.id == sid.partition(":")[2] and _STOPS.fullmatch(task.type) for task in tasks)
+        types = {task.type for task in tasks if task.id == sid.partition(":")[2]}
+        if wanted == "ignored":
+            return any(map(_STOPS.fullmatch, types))
+        return sid.startswith("ct:") and "hamigrate" in types  # a VM runs on while it moves
 
     def _powered_off(self, sid: str, node: str) -> bool:
         """Whether the guest powered itself off."""

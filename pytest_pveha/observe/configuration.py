@@ -100,7 +100,7 @@ class Change:
         """What has changed, with the values that may be shown."""
         if self.before in (ENABLED, RUNS) and self.is_loss:
             return f"{self.part}: {self.item} is no longer {'enabled' if self.after is None else 'running'}"
-        if not self.is_of_file:
+        if not self.is_of_file or self.part == _RATIOS:
             return f"{self.part}: {self.item}: {self.before or 'none'} → {self.after or 'none'}"
         how = "is new" if self.before is None else "is gone" if self.after is None else "differs"
         values = difference(self.before, self.after)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import replace
+from functools import cache, partial
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.power_offs import powered_off
@@ -14,7 +15,8 @@ from pytest_pveha.observe.snapshot import Snapshot
 
 _MOVES = frozenset({"hamigrate"})
 """Tasks that ask HA to move a guest. HA's own moves have none, nor have ours (pve-ha-manager, API2/HA/Resources.pm)."""
-_STOPS = frozenset({"qmshutdown", "qmstop", "vzshutdown", "vzstop"})
+_STOPS = frozenset({"qmshutdown", "qmstop", "qmsuspend", "vzshutdown", "vzstop"})
+_PAUSES = "qmpause"
 _STOPS_ALL = "stopall"
 """A node that shuts down stops its guests by the same tasks (pve-manager, API2/Nodes.pm)."""
 _SET_BY_API = {
@@ -27,7 +29,9 @@ _SET_BY_API = {
 
 
 def as_people_left_it(observer: Observer, found: Snapshot, now: Snapshot) -> Snapshot:
-    """Return the site as it must be again: as found, but for guests that people moved or stopped since then.
+    """Return the site as it must be again: as found, but for guests that people moved, stopped or paused since then.
+
+    A change of a guest's HA rule or group moves it, too.
 
     What was seen once is remembered, because the cluster soon forgets its tasks.
     """
@@ -39,18 +43,33 @@ def as_people_left_it(observer: Observer, found: Snapshot, now: Snapshot) -> Sna
     except SiteError:
         tasks = set()
     stops = set() if any(kind == _STOPS_ALL for kind, _ in tasks) else _STOPS
+    ruled = cache(partial(_ruled_anew, observer, found))
     for sid, was in found.guests.items():
         is_, vmid = now.guests.get(sid, was), sid.partition(":")[2]
         managed = found.services.get(sid, "ignored").partition("@")[0] != "ignored"
         by = _MOVES if managed else stops
         at_rest = now.services.get(sid, "").startswith("started@") if managed else is_.startswith("stopped@")
-        if is_ != was and at_rest and theirs.get(sid) != is_:
+        if is_.startswith("paused@") and (_PAUSES, vmid) in tasks:
+            theirs[sid] = is_
+        elif is_ != was and at_rest and theirs.get(sid) != is_:
             own = not managed and stops and sid not in site.guests.sids
-            if any((kind, vmid) in tasks for kind in by) or (own and _powered_off(observer, sid, is_)):
+            asked = any((kind, vmid) in tasks for kind in by) or (managed and sid in ruled())
+            if asked or (own and _powered_off(observer, sid, is_)):
                 theirs[sid] = is_
     left = {sid: is_ for sid, is_ in theirs.items() if now.guests.get(sid) == is_}
     services = {sid: now.services[sid] for sid in left if sid in now.services}
     return replace(found, guests=found.guests | left, services=found.services | services)
+
+
+def _ruled_anew(observer: Observer, found: Snapshot) -> set[str]:
+    """Return the HA services whose rules or group people have changed. HA would take them back if we moved them."""
+    if found.settings.get(settings.RULES, settings.UNKNOWN) == settings.UNKNOWN:
+        return set()
+    try:
+        now = settings.with_present_rules(observer, found.settings)
+    except SiteError:
+        return set()
+    return settings.placed_otherwise(found.settings, settings_as_left(observer, found, now), now)
 
 
 def _powered_off(observer: Observer, sid: str, place: str) -> bool:

@@ -24,7 +24,8 @@ RULES = "HA rules"
 _OSDS = "Ceph OSDs"
 _OURS = "ours on "
 _RULE, RESOURCE = "HA rule ", "HA resource "
-_OF_RULES = (_RULE, "HA group ", RESOURCE)
+_GROUP = "HA group "
+_OF_RULES = (_RULE, _GROUP, RESOURCE)
 _SERVICES = re.compile(r"(?:^| )resources=(\S*)")
 """The services in a rule."""
 
@@ -134,6 +135,31 @@ def by_others(found: Mapping[str, str], now: Mapping[str, str], requested: Colle
     Neither HA nor we add or remove any. We change a resource's failback, and the state of those requested.
     """
     return _rows(found, now, _by_others(found, now, requested))
+
+
+def with_present_rules(observer: Observer, found: Mapping[str, str]) -> dict[str, str]:
+    """Return these settings with HA's rules, groups and resources as they are now. SiteError if those can't be read."""
+    rules = observer.site.cluster.ha_rules(observer.site.clock.deadline(READ))
+    return {key: text for key, text in found.items() if not key.startswith(_OF_RULES)} | _rules(rules)
+
+
+def placed_otherwise(found: Mapping[str, str], meant: Mapping[str, str], now: Mapping[str, str]) -> set[str]:
+    """Return the HA services whose rule or group is meant to differ now, and those that are in another group."""
+    keys = {key for key in {*found, *meant} if found.get(key) != meant.get(key)}
+    texts = [table.get(key, "") for key in keys if key.startswith(_RULE) for table in (found, meant)]
+    ruled = {sid for text in texts for sid in _value(text, "resources").split(",") if sid}
+    return ruled | {
+        key.removeprefix(RESOURCE)
+        for key, text in now.items()
+        if key.startswith(RESOURCE)
+        for group in [_value(text, "group")]
+        if group != _value(found.get(key, ""), "group") or f"{_GROUP}{group}" in keys
+    }
+
+
+def _value(text: str, name: str) -> str:
+    """Return one value of a rule or resource as ``_text`` has written it."""
+    return next((word.removeprefix(f"{name}=") for word in text.split(" ") if word.startswith(f"{name}=")), "")
 
 
 def _rows(found: Mapping[str, str], now: Mapping[str, str], keys: Iterable[str]) -> list[str]:

@@ -16,6 +16,7 @@ from pytest_pveha.observe.clocks import wrong_clock
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.storages import at_hand
+from pytest_pveha.record.journal import BY_OTHERS
 
 PATIENCE = 60.0
 """Seconds for which a site that answered before is asked again."""
@@ -242,7 +243,7 @@ def lost_storages(found: Mapping[str, list[str] | None], now: Mapping[str, list[
 
 def surroundings(found: Snapshot, now: Snapshot, requested: Collection[str] = ()) -> list[str]:
     """Return, for the report, what others did, what else has changed on the nodes, and what could not be compared."""
-    theirs = [f"by somebody else: {row}" for row in _theirs(found, now, requested)]
+    theirs = [f"{BY_OTHERS}{row}" for row in _theirs(found, now, requested)]
     if not found.surroundings or not now.surroundings:
         return theirs
     unread = sorted(key for key, value in found.surroundings.items() if value == settings.UNKNOWN)

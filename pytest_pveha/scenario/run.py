@@ -54,6 +54,7 @@ from pytest_pveha.observe.snapshot import (
 from pytest_pveha.readiness.check import Finding
 from pytest_pveha.readiness.checks import run_checks
 from pytest_pveha.record.healer import take as take_lease
+from pytest_pveha.record.journal import BY_OTHERS
 from pytest_pveha.record.lease import Lease
 from pytest_pveha.record.open_runs import OpenRuns, open_runs
 from pytest_pveha.record.operator_questions import Desk
@@ -497,13 +498,13 @@ class Run:
                 "differences": differences(meant, left, requested),
                 "surroundings": surroundings(self.found, left, requested),
             }
-            rows["surroundings"] += [f"by somebody else: guest {row}" for row in moved(self.found.guests, meant.guests)]
-            rows["surroundings"] += [f"by somebody else: {row}" for row in changed(self.found.settings, meant.settings)]
+            rows["surroundings"] += [f"{BY_OTHERS}guest {row}" for row in moved(self.found.guests, meant.guests)]
+            rows["surroundings"] += [f"{BY_OTHERS}{row}" for row in changed(self.found.settings, meant.settings)]
             configured = configuration.compare(
                 self.observer, self.found.configuration, self.found.configured_at, left.configuration
             )
             rows["differences"] += configured.lost
-            rows["surroundings"] += [f"by somebody else: {row}" for row in configured.theirs]
+            rows["surroundings"] += [f"{BY_OTHERS}{row}" for row in configured.theirs]
             rows["surroundings"] += configured.unexplained
             rows["surroundings"] += self._addresses.changes if self._addresses else []
             rows["differences"] += [ready.saw] * (ready.verdict == "no")

@@ -229,3 +229,50 @@ def pauses_scrubbing(site: Site) -> None:
         _clicked(site, next(node for node in site.nodes if node.running), "PUT", "/cluster/ceph/flags/nodeep-scrub")
 
     _once_a_node_is_lost(site, 30.0, act)
+
+
+def _during_a_cut(site: Site, seconds: float, act: Callable[[], object]) -> None:
+    """Act so long after the run has begun, which is while a test of a corosync link has cut it."""
+    site.on("started", lambda: site.after(seconds, act))
+
+
+@defect("a colleague adds an HA rule, and HA moves a guest for it")
+def adds_a_rule(site: Site) -> None:
+    def act() -> None:
+        _clicked(site, site.nodes[0], "POST", "/cluster/ha/rules")
+        site.world.add_rule("pve1", "node-affinity", "batch", {"resources": "vm:101", "nodes": "pve3"})
+
+    _during_a_cut(site, 40.0, act)
+
+
+@defect("a colleague pauses a VM without HA, and leaves it paused")
+def pauses_a_guest(site: Site) -> None:
+    def act() -> None:
+        guest, node = _bystander(site, "vm", ha=False)
+
+        def paused() -> None:
+            guest.paused = True
+            site.world.guest_acts.fall_silent(guest, guest.processes[node.name])
+
+        _task(site, node, "qmpause", str(guest.vmid), 0.5, paused)
+
+    _during_a_cut(site, 45.0, act)
+
+
+@defect("a colleague sets a VM's HA state to stopped")
+def stops_by_its_ha_state(site: Site) -> None:
+    def act() -> None:
+        guest, node = _bystander(site, "vm", ha=True)
+        _clicked(site, node, "PUT", f"/cluster/ha/resources/{guest.sid}")
+        site.world.pmxcfs.store.resources[guest.sid]["state"] = "stopped"
+
+    _during_a_cut(site, 35.0, act)
+
+
+@defect("a colleague asks HA to move a container, which restarts for that")
+def moves_a_container(site: Site) -> None:
+    def act() -> None:
+        guest, node = _bystander(site, "ct", ha=True)
+        site.world.requests.migrate(guest.vmid, site.after_node(node).name, WHO)
+
+    _during_a_cut(site, 30.0, act)

@@ -137,3 +137,19 @@ def test_a_flag_of_ceph_that_a_colleague_set_is_no_harm() -> None:
         outcome = whole_run.run(inventory, here, "-k", "other-1", suites=SUITE)
     assert outcome.test("other-1")["verdict"] == "accepted", outcome.output
     assert "by somebody else: Ceph flags: nothing → nodeep-scrub" in outcome.verdict["left"]["surroundings"]
+
+
+@pytest.mark.slow
+def test_what_colleagues_ask_of_ha_is_no_downtime_and_stays() -> None:
+    """The run doesn't move a guest home against a new rule, although the test claims that no guest is interrupted."""
+    names = ("adds_a_rule", "pauses_a_guest", "stops_by_its_ha_state", "moves_a_container")
+    links = whole_run.ROOT / "suites" / "quorum" / "test_link_loss.py"
+    with whole_run.place() as here:
+        defects = [colleagues.planted(here.folder, *names)]
+        inventory = here.inventory({"guests": GUESTS}, guests=OTHERS, links=2, defects=defects)
+        outcome = whole_run.run(inventory, here, "-k", "everywhere and 0", suites=links)
+    test = outcome.test("0")
+    assert (test["verdict"], test["repaired"]) == ("accepted", []), outcome.output
+    surroundings = "\n".join(outcome.verdict["left"]["surroundings"])
+    for words in ("vm:101: running@pve1 → running@pve3", "→ paused@", "state=stopped", r"guest ct:\d+: running@"):
+        assert re.search(words, surroundings), surroundings

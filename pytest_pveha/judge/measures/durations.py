@@ -226,16 +226,23 @@ def judge_downtime(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
 def _by_people(test: TestFacts, sid: str, outage: Outage) -> bool:
     """Return whether the outage lies within a snapshot or backup of the guest, or began when people shut it down.
 
+    A container is also shut down when they move it.
+
     Not if it may have begun with a fault, or before the task.
     """
     if outage.start_low is None:
         return False
     if any(fault.before is not None and abs(fault.before - outage.start_high) < LASTING for fault in test.faults):
         return False
+    stops = [seen for seen in test.told(f"service/{sid}") if seen.new.startswith("request_stop@")]
+    stays = test.tasks is not None and outage.end_high is None
+    if stays and any(seen.low <= outage.start_high <= seen.high + STOPS for seen in stops):
+        return True  # the audit `configuration` asks who changed its HA state
     for task in test.tasks or ():
         if task.id != sid.partition(":")[2] or outage.start_high < task.begin:
             continue
-        if task.type == "hastop" and outage.start_low <= task.end + STOPS:
+        moved = task.type == "hamigrate" and sid.startswith("ct:") and outage.end_high is not None
+        if (task.type == "hastop" or moved) and outage.start_low <= task.end + STOPS:
             return True
         if task.type == "poweroff" and outage.start_low <= task.end:
             return True
