@@ -21,7 +21,7 @@ from pytest_pveha.judge.intervals import Span, changes, spells_of
 from pytest_pveha.judge.measured import counted, seconds_down, seconds_up
 from pytest_pveha.judge.measures.slowness import FEW, judge_answer_slowdown
 from pytest_pveha.judge.measures.writes import judge_double_runs, judge_write_slowdown, judge_write_stall, surely_lost
-from pytest_pveha.judge.records import NEVER, PROCESSES, SECOND, Seen, TestFacts, mapping, real, strings, text
+from pytest_pveha.judge.records import NEVER, PROCESSES, SECOND, Fault, Seen, TestFacts, mapping, real, strings, text
 
 SINCE: Final = 3
 """The first version of the rules for judging (``record.rules``) under which these hold."""
@@ -296,6 +296,8 @@ def harm_to_bystanders(test: TestFacts) -> Iterator[Breach]:
         if hung.isdisjoint({sid, home}):
             why = why or _unsteady(test, sid) or _silent(test, sid) or _slower(test, sid)
             why = why or _stalled(test, sid) or _crawls(test, sid)
+        elif sid not in hung:  # a node that is cut off from the others still has its disks
+            why = why or _stalled(test, sid)
         if why and test.tasks is None:
             raise Inconclusive(f"{sid}: {why}, and whether a task did that was not asked")
         if why:
@@ -387,19 +389,25 @@ def _costly(test: TestFacts, sid: str) -> list[int]:
     """Return when the faults began that may cost the guest a start or an outage. Trials and mere moves may not.
 
     Nor may a node's shutdown that stopped or moved the guest by a task: that task explains the outage and the start.
+    Nor may the loss of nodes on which it never was, or the death of another guest.
     """
     moves, nodes = history.moves(test, sid), set(_nodes(test))
+    also_reset = _reset(test).difference(*(fault.down for fault in test.faults))
+
+    def costs(fault: Fault, begin: int) -> bool:
+        end = fault.heal_at or NEVER
+        if nodes.intersection(fault.down):
+            places = {_running(test)[sid], *history.places(test, sid, until=end)}
+            return not places.isdisjoint({*fault.down, *also_reset})
+        return sid in fault.down if fault.proves == "guest-killed" else not touches((begin, end), moves)
+
     return [
         fault.before
         for fault in test.faults
         if fault.before is not None
         and not fault.trial
         and not _left_on_request(test, sid, fault.before, fault.down)
-        and (
-            nodes.intersection(fault.down)
-            or fault.proves == "guest-killed"
-            or not touches((fault.before, fault.heal_at or NEVER), moves)
-        )
+        and costs(fault, fault.before)
     ]
 
 

@@ -80,6 +80,12 @@ def node_of(seen: Seen) -> str:
     return seen.what.rpartition("@")[2]
 
 
+def places(test: TestFacts, sid: str, until: int) -> set[str]:
+    """Return the nodes on which the guest may have run before that moment, by its processes and by HA."""
+    by_ha = {seen.new.partition("@")[2] for seen in test.told(f"service/{sid}") if seen.low <= until}
+    return by_ha | {node_of(seen) for seen in test.told(f"runs/{sid}@") if seen.low <= until}
+
+
 def moves(test: TestFacts, sid: str, states: Sequence[str] = MOVING) -> list[Span]:
     """Return when HA may have been moving the guest: in these states, or between two looks at its places.
 
@@ -120,10 +126,10 @@ def outsiders(test: TestFacts, sid: str) -> Iterator[tuple[str, set[str]]]:
 
 def departures(test: TestFacts, sid: str) -> int:
     """Return how often HA took the guest off a node on which it had run."""
-    places = [
+    steps = [
         (seen.old.partition("@")[2], seen.new.partition("@")[2]) for seen in test.told(f"service/{sid}") if seen.old
     ]
-    return sum(old != new and bool(test.told(f"runs/{sid}@{old}")) for old, new in places)
+    return sum(old != new and bool(test.told(f"runs/{sid}@{old}")) for old, new in steps)
 
 
 def tasks(test: TestFacts, sid: str, types: str) -> list[Span]:
@@ -215,7 +221,7 @@ def interruptions(test: TestFacts, sid: str) -> Iterator[list[Interruption]]:
             if one.low >= NOTICED
         ]
         long = [spell.surely for spell in away if _length(spell.surely) >= LASTING or touches(spell.surely, unbroken)]
-        found = [Interruption(span, f"for at least {seconds_down(_length(span)):.0f} s ({kind})") for span in long]
+        found = [Interruption(span, f"{_how_long(test, probe, span)} ({kind})") for span in long]
         brief = [spell.surely for spell in away if spell.surely not in long]
         short = [
             outage
@@ -230,6 +236,16 @@ def interruptions(test: TestFacts, sid: str) -> Iterator[list[Interruption]]:
             found.append(Interruption(earliest, words))
             found += [Interruption((later[0][0], later[-1][1]), words)] if later else []
         yield found
+
+
+def _how_long(test: TestFacts, probe: str, span: Span) -> str:
+    """Return for how long the probe was silent in that time, in words. It may have answered in between."""
+    every = outages(test.sampled(probe), test.limit(probe))
+    parts = [one.low for one in every if touches((one.start_high, one.end_low), [span])]
+    whole = f"{seconds_down(_length(span)):.0f} s"
+    if len(parts) < 2:
+        return f"for at least {whole}"
+    return f"for at least {seconds_down(sum(parts)):.0f} s in all, in {len(parts)} parts within {whole}"
 
 
 def _length(span: Span) -> int:

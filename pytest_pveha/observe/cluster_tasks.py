@@ -31,6 +31,9 @@ QUOTED = 200
 _ASKS = re.compile(r"(?:qm|vz)(?:shutdown|stop|reboot)|qmigrate|vzmigrate|stopall|vzdump")
 """Types of tasks that may ask a guest to shut down."""
 
+AT_ONCE = 1
+"""Seconds within which a task fails that is refused, such as for a lock on its guest."""
+
 _TROUBLE = re.compile(r"ERROR: |failed|can't|unable", re.IGNORECASE)
 """A log line that says what went wrong (pve-guest-common, AbstractMigrate.pm, log)."""
 
@@ -63,7 +66,7 @@ class ClusterTasks:
             def mono(epoch: float) -> int:
                 return now.mono + round(epoch * SECOND) - now.utc
 
-            tasks = [self._tasks[key] for key in sorted(self._tasks)]
+            tasks = [self._tasks[key] for key in sorted(self._tasks) if not _was_refused(self._tasks[key][0])]
             rows = [[task.type, task.id, task.node, mono(task.began - SLACK), mono(end + SLACK)] for task, end in tasks]
             rows += [
                 ["poweroff", vmid, node.name, mono(at - SHUTS_DOWN), mono(at + SLACK)]
@@ -116,3 +119,9 @@ class ClusterTasks:
 
     def _now(self) -> float:
         return self._observer.site.clock.now().utc / SECOND
+
+
+def _was_refused(task: RecentTask) -> bool:
+    """Return whether the task failed before it could stop or hold up a guest. Then it explains nothing."""
+    at_once = bool(task.error) and task.took is not None and task.took <= AT_ONCE
+    return at_once and not task.type.endswith(("start", "migrate"))

@@ -61,6 +61,8 @@ def test_a_guest_that_moved_before_its_node_left_did_so() -> None:
     assert guest_places.judge_not_moved(facts(*placed("n2", 139, 140.5), LEFT), "vm:101", VICTIM) == counted(0, 1)
     frozen = saw("service/vm:101", "started@n1", "freeze@n1", 110, 111)
     assert guest_places.judge_not_moved(facts(frozen, LEFT), "vm:101", VICTIM) == counted(1, 1)
+    unnoticed = saw("runs/vm:101@n1", "running", "gone", 110, 111)  # the node was back before HA changed anything
+    assert guest_places.judge_not_moved(facts(unnoticed, LEFT), "vm:101", VICTIM) == counted(1, 1)
 
 
 def test_a_process_alone_is_no_move() -> None:

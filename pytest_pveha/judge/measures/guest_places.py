@@ -35,6 +35,8 @@ def judge_not_moved(test: TestFacts, subject: str, params: Params) -> Measured:
     victim = _node(params)
     left = _left(test, victim)
     if not _seen_of(test, f"service/{subject}"):
+        if {seen.what.rpartition("@")[2] for seen in test.told(f"runs/{subject}@")} == {victim}:
+            return counted(1, 1)  # its node was back before HA noticed anything
         raise Inconclusive(f"where {subject} was nobody asked")
     reached = _handed_over if subject.startswith("ct:") else _came
     came = reached(test, subject, _begin(test), lambda node: node != victim)

@@ -189,7 +189,7 @@ def journals_have_a_gap(site: Site) -> None:
 
 
 @defect(
-    "the CRM master's journal stores nothing more once a lost node's services wait for its fence",
+    "the CRM master's journal stores nothing more once a lost node waits for its fence",
     "the burst of lines fills /var",
     caught_by=_POWER_LOSS,
     verdict="inconclusive",
@@ -198,7 +198,7 @@ def journals_have_a_gap(site: Site) -> None:
 )
 def journal_ends_before_the_fence(site: Site) -> None:
     def stores(usually: bool, node: Node) -> bool:
-        waiting = any("to 'fence'" in line.text for line in node.journal)
+        waiting = any("=> 'fence'" in line.text for line in node.journal)
         return usually and not (waiting and any(not other.running for other in site.nodes))
 
     site.replace("journal_stores", stores)
