@@ -86,12 +86,12 @@ def test_a_role_that_changes_nothing_is_anybodys() -> None:
 def test_a_cut_is_proven_of_everybody_it_cut_off() -> None:
     """A fault of several nodes is proven of each, in the role of the side."""
     entries = replaced(
-        changed(a_run(wanted=[]), "test.open", roles={"others-2": "pve2, pve3"}),
+        changed(a_run(wanted=[]), "test.open", roles={"others-2": "pve1, pve2"}),
         "fault.plan",
-        lambda entry: fault("plan", type="PowerCut", params={"cut_off": ["pve2", "pve3"]}, undo={}),
+        lambda entry: fault("plan", type="PowerCut", params={"cut_off": ["pve1", "pve2"]}, undo={}),
     )
     found = judge(chained(entries))
-    assert {cell[1:] for cell in squares(found)} == {("other", "pve2"), ("other", "pve3")}
+    assert {cell[1:] for cell in squares(found)} == {("other", "pve1"), ("other", "pve2")}
 
 
 @pytest.mark.parametrize(("kind", "params"), [(StorageCut.kind, "storage"), (SwitchLoss.kind, "switch")])

@@ -54,7 +54,7 @@ def test_a_failure_counts_against_one_test(site):
     assert (everything, news.verdict) == (no("no longer true: Cluster: a link is down"), "yes")
     assert site.waits == ["Cluster"]
     site.wrong["cluster"] = "two links are down"
-    assert site.checks.after_test() == no("Cluster: two links are down")
+    assert site.checks.after_test() == no("no longer true: Cluster: two links are down")
 
 
 def test_a_failure_that_returns_counts_again(site):

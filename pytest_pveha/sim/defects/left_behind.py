@@ -75,6 +75,7 @@ def disk_not_mounted_after_boot(site: Site) -> None:
     "a guest that was recovered has half of its memory",
     "a hook script makes guests smaller to fit them on the nodes that are left",
     caught_by=_TEST,
+    verdict="rejected",
 )
 def recovered_with_half_the_memory(site: Site) -> None:
     halved: set[int] = set()
@@ -103,6 +104,7 @@ def scheduler_stays_down(site: Site) -> None:
     "after a node was lost, the first storage is switched off in storage.cfg",
     "a failover script disables what it thinks is broken",
     caught_by=_TEST,
+    verdict="rejected",
 )
 def storage_left_disabled(site: Site) -> None:
     def disabled(text: str | None, node: Node, path: str) -> str | None:
@@ -118,6 +120,7 @@ def storage_left_disabled(site: Site) -> None:
     "after a fence, HA no longer restarts the last guest that it manages",
     "a script sets `max_restart` to 0 to calm the cluster, and nobody sets it back",
     caught_by=_POWER_LOSS,
+    verdict="rejected",
     cause=r"HA resources: vm:\d+ differs \(none → max_restart 0\); no API request and no task explains it",
     long=True,
 )
@@ -216,6 +219,7 @@ def older_version_after_boot(site: Site) -> None:
     "a node returns with another /etc/network/interfaces",
     "a configuration management writes its outdated template at each boot",
     caught_by=_POWER_LOSS,
+    verdict="rejected",
     cause=r"node pve\d: /etc/network/interfaces differs \(none → mtu 1400\); no API request and no task explains it",
     long=True,
 )
