@@ -137,7 +137,7 @@ def restarts_switched_off(site: Site) -> None:
     caught_by=_POWER_LOSS,
     verdict="rejected",
     cause=r"audit ready found harm: .*pve\d resolves its own name to 127\.0\.1\.1",
-    left="Each node resolves its own name .*",
+    left="no longer true: Each node resolves its own name .*",
     long=True,
 )
 def loopback_name_after_boot(site: Site) -> None:
@@ -152,7 +152,7 @@ def loopback_name_after_boot(site: Site) -> None:
     caught_by=_POWER_LOSS,
     verdict="rejected",
     cause=r"audit ready found harm: .*its hardware clock is 3600 s slow",
-    left="Each node's hardware clock is right.*",
+    left="no longer true: Each node's hardware clock is right.*",
     long=True,
 )
 def hardware_clock_lost_with_the_power(site: Site) -> None:
@@ -165,7 +165,7 @@ def hardware_clock_lost_with_the_power(site: Site) -> None:
     caught_by=_POWER_LOSS,
     verdict="rejected",
     cause=r"no longer true: Each node's BMC answers: that of pve\d doesn't",
-    left=".*Each node's BMC answers.*",
+    left="no longer true: Each node's BMC answers.*",
     long=True,
 )
 def bmc_hangs_after_a_boot(site: Site) -> None:
@@ -195,7 +195,7 @@ def clock_ahead_after_boot(site: Site) -> None:
     caught_by=_POWER_LOSS,
     verdict="rejected",
     cause=r"audit ready found harm: no longer true: Each node can migrate .*where an MTU is too small",
-    left="Each node can migrate guests to each other node.*",
+    left="no longer true: Each node can migrate guests to each other node.*",
     long=True,
 )
 def small_mtu_after_boot(site: Site) -> None:
@@ -208,7 +208,7 @@ def small_mtu_after_boot(site: Site) -> None:
     caught_by=_POWER_LOSS,
     verdict="rejected",
     cause=r"audit ready found harm: no longer true: Every node runs the same Proxmox VE and kernel: .*9\.0\.3",
-    left="Every node runs the same Proxmox VE and kernel.*",
+    left="no longer true: Every node runs the same Proxmox VE and kernel.*",
     long=True,
 )
 def older_version_after_boot(site: Site) -> None:
