@@ -311,10 +311,11 @@ class Sentinel:
             tasks = cluster.recent_tasks(self._since, deadline(READ)) if cluster.proxmox else ()
         except SiteError:
             return False
-        types = {task.type for task in tasks if task.id == sid.partition(":")[2]}
+        own = [task for task in tasks if task.id == sid.partition(":")[2]]
         if wanted == "ignored":
-            return any(map(_STOPS.fullmatch, types))
-        return sid.startswith("ct:") and "hamigrate" in types  # a VM runs on while it moves
+            return any(_STOPS.fullmatch(task.type) for task in own)
+        moved = any(task.type == "hamigrate" and not task.error for task in own)
+        return moved and sid.startswith("ct:")  # a VM runs on while it moves
 
     def _powered_off(self, sid: str, node: str) -> bool:
         """Whether the guest powered itself off."""

@@ -124,4 +124,4 @@ class ClusterTasks:
 def _was_refused(task: RecentTask) -> bool:
     """Return whether the task failed before it could stop or hold up a guest. Then it explains nothing."""
     at_once = bool(task.error) and task.took is not None and task.took <= AT_ONCE
-    return at_once and not task.type.endswith(("start", "migrate"))
+    return at_once and not re.fullmatch(r"(?:qm|vz)start|(?:qm?|vz)migrate", task.type)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import replace
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -25,8 +26,9 @@ from journal_builder import (
 )
 
 from pytest_pveha.judge.always import RULES, SINCE
+from pytest_pveha.judge.measures import durations
 from pytest_pveha.judge.measures.durations import judge_downtime
-from pytest_pveha.judge.records import Took, gather
+from pytest_pveha.judge.records import Task, Took, gather
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.record.latency import step
 from pytest_pveha.report.terminal import summary_lines
@@ -619,3 +621,17 @@ def test_a_double_run_is_named_before_what_follows_from_it() -> None:
     assert reason.startswith("runs on two nodes of vm:103")
     assert "pve1: a disk failed" in reason
     assert "harm found by audits" not in reason
+
+
+@pytest.mark.parametrize(("seconds", "excused"), [(60, True), (400, False)])
+def test_a_container_that_a_colleague_moves_must_return_within_its_rto(seconds: int, excused: bool) -> None:
+    """A longer outage counts as downtime."""
+    facts = SimpleNamespace(
+        faults=[],
+        tasks=[Task("hamigrate", "104", "pve2", 95 * SECOND, 105 * SECOND)],
+        scene={"guests": {"ct:104": {"rto": 300}}},
+        told=lambda what: [],
+    )
+    begin, end = 110 * SECOND, (110 + seconds) * SECOND
+    outage = SimpleNamespace(start_low=begin, start_high=begin, end_low=end, end_high=end)
+    assert durations._by_people(facts, "ct:104", outage) is excused

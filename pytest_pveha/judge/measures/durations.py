@@ -14,7 +14,7 @@ from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.incident import begin_of, effect_of
 from pytest_pveha.judge.measured import Measured, at_least, between, seconds_down, seconds_up
 from pytest_pveha.judge.outages import Outage, hidden, outages, readdressed
-from pytest_pveha.judge.records import SECOND, Streak, TestFacts, known
+from pytest_pveha.judge.records import SECOND, Streak, TestFacts, known, mapping, real
 from pytest_pveha.judge.registry import Definition, HasSid, Measure
 
 LASTING: Final = 10 * SECOND
@@ -226,9 +226,7 @@ def judge_downtime(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
 def _by_people(test: TestFacts, sid: str, outage: Outage) -> bool:
     """Return whether the outage lies within a snapshot or backup of the guest, or began when people shut it down.
 
-    A container is also shut down when they move it.
-
-    Not if it may have begun with a fault, or before the task.
+    Not if it may have begun with a fault, or before the task. A container that people move must return within its RTO.
     """
     if outage.start_low is None:
         return False
@@ -238,10 +236,12 @@ def _by_people(test: TestFacts, sid: str, outage: Outage) -> bool:
     stays = test.tasks is not None and outage.end_high is None
     if stays and any(seen.low <= outage.start_high <= seen.high + STOPS for seen in stops):
         return True  # the audit `configuration` asks who changed its HA state
+    rto = real(mapping(mapping(test.scene.get("guests")).get(sid)).get("rto")) or 0
+    in_time = outage.end_high is not None and outage.end_high - outage.start_low <= rto * SECOND
     for task in test.tasks or ():
         if task.id != sid.partition(":")[2] or outage.start_high < task.begin:
             continue
-        moved = task.type == "hamigrate" and sid.startswith("ct:") and outage.end_high is not None
+        moved = task.type == "hamigrate" and sid.startswith("ct:") and in_time
         if (task.type == "hastop" or moved) and outage.start_low <= task.end + STOPS:
             return True
         if task.type == "poweroff" and outage.start_low <= task.end:
