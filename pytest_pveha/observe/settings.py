@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Iterable, Mapping
 
 from pytest_pveha.errors import SiteError
@@ -26,8 +25,6 @@ _OURS = "ours on "
 _RULE, RESOURCE = "HA rule ", "HA resource "
 _GROUP = "HA group "
 _OF_RULES = (_RULE, _GROUP, RESOURCE)
-_SERVICES = re.compile(r"(?:^| )resources=(\S*)")
-"""The services in a rule."""
 
 NODE = 20.0
 """Seconds for reading one node, with its BMC."""
@@ -223,11 +220,11 @@ def _set_by_us(text: str, key: str, requested: Collection[str]) -> dict[str, str
 
 def _rule_without(sids: Collection[str], text: str | None) -> str | None:
     """Return the rule without these services; None if it is about no other."""
-    services = _SERVICES.search(text or "")
-    if text is None or services is None:
+    services = _value(text or "", "resources")
+    if text is None or not services:
         return text
-    left = [sid for sid in services[1].split(",") if sid not in sids]
-    return text.replace(services[1], ",".join(sorted(left))) if left else None
+    left = [sid for sid in services.split(",") if sid not in sids]
+    return text.replace(services, ",".join(sorted(left))) if left else None
 
 
 def _rules(rules: Rules) -> dict[str, str]:
