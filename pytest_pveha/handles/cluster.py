@@ -240,7 +240,7 @@ NOBODY = Manager("", 0, {}, {}, {}, quorate=False, asked=Exchange(Instant(0, 0),
 
 
 class Cluster:
-    """The cluster through its API endpoints. Keeps no state."""
+    """The cluster through its API endpoints. Remembers only the addresses of names in corosync.conf."""
 
     proxmox: ClassVar[bool] = True
     """Whether the site has Proxmox."""
@@ -492,7 +492,7 @@ class Cluster:
     def ring_addresses(self, deadline: Deadline) -> dict[str, tuple[str, ...]]:
         """Return each node's addresses on the corosync links, in the order of the links.
 
-        Names are resolved on the nodes. One that doesn't have exactly one address stays.
+        Names are resolved on the nodes. A name with no address, or with several, is returned as it is.
         """
         path = "/cluster/config/nodes"
         return once(((_named(row), self._links(row, deadline)) for row in self._rows(path, deadline)), f"GET {path}")

@@ -234,7 +234,7 @@ def device_state(node: Node, deadline: Deadline) -> str:
 
 
 def device_host(node: Node, deadline: Deadline) -> tuple[str, int]:
-    """Return address and port where the node's daemon connects to qnetd. A name without one address stays."""
+    """Return qnetd's address and port as this node uses them; its name if that has no single address."""
     text = node.command(deadline, *ending_by(deadline), "corosync-qdevice-tool", "-s")
     host = _HOST.search(text)
     if host is None:

@@ -62,7 +62,7 @@ def resolved(node: Node, host: str, deadline: Deadline) -> tuple[str, ...]:
 
 
 def one_address(nodes: Iterable[Node], host: str, deadline: Deadline) -> str:
-    """Return the host's address, as the first node finds it that finds exactly one; otherwise the host as it is."""
+    """Resolve the host on one node after another. Return the name itself if none finds exactly one address."""
     with suppress(ValueError):
         ip_address(host)
         return host

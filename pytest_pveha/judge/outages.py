@@ -134,7 +134,7 @@ def hidden(runs: Sequence[Streak], limit: int) -> list[tuple[int, int]]:
 
 
 def readdressed(test: TestFacts, sid: str, outage: tuple[int, int]) -> bool:
-    """Return whether less than five seconds of the outage (mono ns) remain once the address change is deducted."""
+    """Return whether a new address explains the outage (mono ns), except for less than five seconds."""
     begin, end = outage
     return any(
         end - begin - (min(end, seen.high) - max(begin, seen.low)) < NOTICED

@@ -155,7 +155,7 @@ def as_predicted(told: Prediction) -> Condition:
 
 
 def mons_in_quorum(names: Iterable[str]) -> Condition:
-    """All of these mons are in quorum, and one of them leads. The quorum is newer than any mon's loss of power."""
+    """All of these mons are in quorum, and one of them leads. No mon without power is still listed."""
     wanted = frozenset(names)
 
     def ask(observer: Observer) -> Answer:

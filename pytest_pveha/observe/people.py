@@ -29,10 +29,9 @@ _SET_BY_API = {
 
 
 def as_people_left_it(observer: Observer, found: Snapshot, now: Snapshot) -> Snapshot:
-    """Return the site as it must be again: as found, but for guests that people moved, stopped or paused since then.
+    """Return the state to heal to. Guests that people moved, stopped or paused stay as they are.
 
-    A change of a guest's HA rule or group moves it, too.
-
+    So do guests whose HA rule or group they changed.
     What was seen once is remembered, because the cluster soon forgets its tasks.
     """
     site, theirs = observer.site, observer.left_by_people

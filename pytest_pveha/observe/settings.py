@@ -141,7 +141,7 @@ def with_present_rules(observer: Observer, found: Mapping[str, str]) -> dict[str
 
 
 def placed_otherwise(found: Mapping[str, str], meant: Mapping[str, str], now: Mapping[str, str]) -> set[str]:
-    """Return the HA services whose rule or group is meant to differ now, and those that are in another group."""
+    """Return the HA services whose rule or group people have changed, or that are now in another group."""
     keys = {key for key in {*found, *meant} if found.get(key) != meant.get(key)}
     texts = [table.get(key, "") for key in keys if key.startswith(_RULE) for table in (found, meant)]
     ruled = {sid for text in texts for sid in _value(text, "resources").split(",") if sid}
@@ -155,7 +155,7 @@ def placed_otherwise(found: Mapping[str, str], meant: Mapping[str, str], now: Ma
 
 
 def _value(text: str, name: str) -> str:
-    """Return one value of a rule or resource as ``_text`` has written it."""
+    """Return the value of ``name`` in a text of ``name=value`` words; empty if it has none."""
     return next((word.removeprefix(f"{name}=") for word in text.split(" ") if word.startswith(f"{name}=")), "")
 
 

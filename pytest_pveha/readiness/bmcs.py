@@ -10,7 +10,12 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check_of_nodes
 
 
-@check_of_nodes("bmcs", "Each node's BMC answers", "`ipmitool mc reset cold` on that node", about="nodes")
+@check_of_nodes(
+    "bmcs",
+    "Each node's BMC answers",
+    "check its address and login in the inventory; if it hangs, type `ipmitool mc reset cold` on its node",
+    about="nodes",
+)
 def _answer(observer: Observer, nodes: Nodes) -> Answer:
     bmcs = {node.name: node.bmc for node in nodes if node.bmc is not None}
     if not bmcs:
@@ -20,5 +25,5 @@ def _answer(observer: Observer, nodes: Nodes) -> Answer:
         try:
             bmc.power_state(observer.site.clock.deadline(BMC))
         except SiteError as error:
-            silent.append(f"that of {name} doesn't: {error}")
-    return no("; ".join(silent)) if silent else yes(f"those of {', '.join(bmcs)} do")
+            silent.append(f"{name}: {error}")
+    return no("; ".join(silent)) if silent else yes(f"the BMCs of {', '.join(bmcs)} answer")

@@ -160,7 +160,7 @@ def _managers(observer: Observer) -> Answer:
 
 
 def _present_complaints(observer: Observer) -> Answer:
-    """Ceph reports no problem other than those that outlast their cause.
+    """Ceph reports no problem, apart from warnings that stay for a day or longer.
 
     Its flags are left to the audit ``settings``, which knows whether a colleague set them.
     """

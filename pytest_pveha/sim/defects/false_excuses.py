@@ -1,4 +1,4 @@
-"""Planted defects that come with something that seems to explain them: a task, a cut, or a second fault."""
+"""Planted defects that a task, a short cut or a second fault could hide."""
 
 from __future__ import annotations
 

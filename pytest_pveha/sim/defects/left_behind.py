@@ -164,7 +164,7 @@ def hardware_clock_lost_with_the_power(site: Site) -> None:
     "it shares its port with the node, whose driver takes that port for itself",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    cause=r"no longer true: Each node's BMC answers: that of pve\d doesn't",
+    cause=r"no longer true: Each node's BMC answers: pve\d: BMC .* gave no answer",
     left="no longer true: Each node's BMC answers.*",
     long=True,
 )
