@@ -9,7 +9,7 @@ from pytest_pveha.scenario.answer_times import AnswerTimes
 
 
 def timed(milliseconds: list[int], since: int = 10) -> AnswerTimes:
-    """Record these answer times for vm:101. Answers from before the moment 10 are ignored."""
+    """Record these answer times for vm:101, counting from time 10 on."""
     written = []
     times = AnswerTimes(lambda kind, data: written.append(kind))
     times.afresh(10)

@@ -28,7 +28,7 @@ from journal_builder import (
 from pytest_pveha.judge.always import RULES, SINCE
 from pytest_pveha.judge.measures import durations
 from pytest_pveha.judge.measures.durations import judge_downtime
-from pytest_pveha.judge.records import Task, Took, gather
+from pytest_pveha.judge.records import SECOND, Task, Took, gather
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.record.latency import step
 from pytest_pveha.report.terminal import summary_lines
