@@ -41,6 +41,12 @@ _UNITS = (
     r"pveproxy|ceph-(?:osd|mon|mgr|mds)@\S+)\.service)"
 )
 """The units of these programs; a VM's is ``VMID.scope``."""
+_NO_DISK = (
+    r"(?:sr|fd)\d|nbd\d+, (?:sector 0 op 0x0:|logical block 0, async page read)|"
+    r"loop\d+, sector (?:0 op 0x1:\(WRITE\) flags 0x800 phys_seg 0 |\d+ op 0x[39]:)"
+)
+"""Errors of block devices that lose no data: a drive without its medium, a probe of a disconnected NBD device, and a
+loop device that refuses an empty flush, a discard or a request to write zeroes (Linux 6.12, block/blk-mq.c)."""
 
 ALWAYS, UNPLANNED, NEVER = "always", "unplanned", "never"
 """When lines are an early warning. ``UNPLANNED``: unless a node left or joined the cluster then, as in planned work.
@@ -59,6 +65,8 @@ class Headline:
     """A regular expression."""
     at_least: int = 1
     """How many lines make it news: a healthy cluster writes a few lines of some kinds."""
+    repeated: bool = False
+    """Whether only equal lines count towards ``at_least`` in early warnings, because they are about one device."""
     about: str = ""
     """A regular expression whose group is the node that the line is about; empty if lines name none."""
     lasted: str = ""
@@ -73,6 +81,11 @@ class Headline:
     def told_by(self, line: JournalLine) -> bool:
         """Whether the line is of this kind."""
         return line.unit in self.units and re.search(self.words, line.text) is not None
+
+    def enough(self, lines: Iterable[JournalLine]) -> bool:
+        """Return whether these lines of this kind are so many that they are a warning."""
+        counts = Counter(line.text if self.repeated else "" for line in lines)
+        return any(count >= self.at_least for count in counts.values())
 
     def subject(self, line: JournalLine) -> str | None:
         """Return the node that the line is about, if it names one."""
@@ -174,11 +187,13 @@ HEADLINES = {
         ),
         Headline(
             "hung", "the kernel saw a task or a processor hang", ("kernel",),
-            r"blocked for more than \d+ seconds|soft lockup|hard LOCKUP|rcu.* detected (expedited )?stalls",
+            r"blocked for more than \d+ seconds|soft lockup|hard LOCKUP|rcu.*[ -]detected (expedited )?stall",
         ),
-        Headline(  # "traps: NAME[PID] general protection fault" is of a program (Linux 6.17, arch/x86/kernel/traps.c)
+        Headline(  # "traps: NAME[PID] general protection fault" is of a program (Linux 6.17, arch/x86/kernel/traps.c).
+            # Every oops has its count, "[#1]" (dumpstack.c). ZFS stops a thread for good after "PANIC" (spl-err.c)
             "crashed", "the kernel failed", ("kernel",),
-            r"Kernel panic|BUG: |Oops: |^(?!traps: ).*general protection fault",
+            r"Kernel panic|\bBUG: |^[Kk]ernel BUG at |Oops: |: [0-9a-f]{4} \[#\d+\]|"
+            r"^(?!traps: ).*general protection fault|^PANIC(?: at |: )|^VERIFY\w*\(.*\) failed",
         ),
         Headline(  # the program's own file stands last, where a thread has another name (arch/x86/mm/fault.c)
             "program-crashed", "a program that runs guests, the cluster or its storage crashed", ("kernel",),
@@ -187,7 +202,8 @@ HEADLINES = {
         ),
         Headline(
             "disk-failed", "a disk failed, or went read-only", ("kernel",),
-            r"I/O error, dev (?!sr\d|fd\d)|Remounting filesystem read-only|forced readonly",
+            rf"I/O error, dev (?!{_NO_DISK})|Remounting filesystem read-only|forced readonly|"
+            r"^XFS \(\S+\): .*Shutting down filesystem",
         ),
         Headline(  # pve-container 6, pve-container@.service; systemd 252 and 257, core/unit.c, unit_log_process_exit
             "container-killed", "a container's process was killed", ("systemd",),
@@ -201,15 +217,18 @@ HEADLINES = {
             "disk-dying", "a disk says that it is about to fail", ("smartd",),
             r"FAILED SMART self-check|SMART Failure: ", early=True, grave=7200.0,
         ),
-        Headline(  # smartmontools 8.0, smartd.cpp
+        Headline(  # smartmontools 7.4, smartd.cpp: its all-clear has "No more" in place of the number, and an NVMe
+            # disk also counts commands that it doesn't support, which aren't "new" errors
             "disk-ageing", "a disk loses sectors, or counts errors", ("smartd",),
-            r"Currently unreadable \(pending\) sectors|Offline uncorrectable sectors|Critical Warning \(0x|"
-            r"rror count increased from|Failed SMART usage Attribute|new Self-Test Log error",
+            r"\d (?:Currently|Total) unreadable \(pending\) sectors|\d (?:Total o|O)ffline uncorrectable sectors|"
+            r"Critical Warning \(0x|rror count increased from (?!\d+ to \d+ \(0 new)|Failed SMART usage Attribute|"
+            r"new Self-Test Log error",
             early=True,
         ),
         Headline(  # Linux 6.1, drivers/ata/libata-eh.c, block/blk-core.c, fs/buffer.c
             "disk-retries", "a disk answered late or wrongly, or its cable is bad", ("kernel",),
-            r"exception Emask 0x|hard resetting link|(?:critical medium error,|Buffer I/O error on) dev (?!sr\d|fd\d)",
+            r"exception Emask 0x|hard resetting link|"
+            rf"(?:(?:critical medium|device offline) error,|Buffer I/O error on) dev(?:ice)? (?!{_NO_DISK})",
             early=True,
         ),
         Headline(  # Linux 6.1, drivers/nvme/host/pci.c; 6.17 has "I/O tag"
@@ -230,23 +249,31 @@ HEADLINES = {
         Headline(  # OpenZFS 2.4, cmd/zed/zed.d/all-syslog.sh, include/sys/fm/fs/zfs.h, module/zfs/zio.c
             "zfs-errors", "ZFS read something wrong, or not at all", ("zed", "kernel"),
             r"\bclass=(?:checksum|io|data|io_failure|probe_failure|deadman|vdev\.\w+)\b|"
-            r"^WARNING: Pool '.*' has encountered an uncorrectable I/O failure",
+            r"\bclass=statechange .*vdev_state=(?:FAULTED|DEGRADED|UNAVAIL|REMOVED)|"
+            r"^WARNING: (?:Pool '.*' has encountered an uncorrectable I/O failure|MMP writes to .*; suspending pool)",
         ),
-        Headline(  # multipath-tools 0.14, multipathd/main.c
-            "path-lost", "a path to a storage was lost", ("multipathd",), r"checker failed path|mark as failed",
+        Headline(  # multipath-tools 0.11 and 0.14; Linux 6.12, drivers/md/dm-mpath.c, drivers/nvme/host/multipath.c
+            "path-lost", "a path to a storage was lost", ("multipathd", "kernel"),
+            r"checker failed path|: mark as failed$|checker (?:reports path is down|timed out)| - path offline$|"
+            r": path is now marginal|: remaining active paths: 0|: Entering recovery mode: max_retries|"
+            r"^device-mapper: multipath: .*Failing path |: no (?:usable|available) path - ",
             early=True, warns=UNPLANNED,
         ),
         Headline(  # Linux 6.1, net/sunrpc/clnt.c, drivers/scsi/libiscsi.c
             "storage-silent", "a storage's server did not answer", ("kernel",),
             r"^nfs: server \S+ not responding|connection\S+ ping timeout of \d+ secs", early=True, warns=UNPLANNED,
         ),
-        Headline(  # Linux 6.1, drivers/net/ethernet/intel (e1000e, i40e), net/sched/sch_generic.c
+        Headline(  # Linux 6.12, drivers/net/ethernet (Intel's, mlx5, bnxt), net/sched/sch_generic.c
             "card-hangs", "a network card hung", ("kernel",),
-            r"Detected Hardware Unit Hang|NETDEV WATCHDOG: .*transmit queue \d+ timed out|tx_timeout recovery level",
+            r"Detected (?:Hardware|Tx) Unit Hang|NETDEV WATCHDOG: .*transmit queue \d+ timed out|"
+            r"tx_timeout recovery level|: TX timeout detected|: PCIe link lost",
         ),
-        Headline(  # Linux 6.1, drivers/net/ethernet/intel (all drivers), drivers/net/bonding/bond_main.c
+        Headline(  # Linux 6.12, drivers/net: ethernet, phy, usb (r8152, ax88179) and bonding. Some drivers write it
+            # once whenever a NIC is started. A PCIe slot has the same words
             "card-flaps", "a network card lost its link, and not only once", ("kernel",),
-            r"NIC Link is Down|link status definitely down", at_least=3, early=True, warns=UNPLANNED,
+            r"NIC (?:\w+ )?Link is [Dd]own|^(?!.*pciehp).*(?:: |\)\])[Ll]ink (?:is )?(?:[Dd]own|DOWN)\.?$|"
+            r"link status definitely down|: carrier off$|Link status is: 0$|link change old [1-9]\d* new 0$",
+            at_least=3, repeated=True, early=True, warns=UNPLANNED,
         ),
         Headline(  # Linux 6.1, include/linux/printk.h (HW_ERR), arch/x86/kernel/cpu/mce/core.c, drivers/edac/edac_mc.c
             "hardware-errors", "a processor, its memory or its board reported errors", ("kernel",),

@@ -204,7 +204,7 @@ def warned(node: str, lines: Iterable[JournalLine]) -> list[str]:
     return [
         f"{node}: {kind.meaning} ({_times(len(told))}, the last at {moment(told[-1].at)}: {_quoted(told[-1])})"
         for name, kind in HEADLINES.items()
-        if len(told := found.get(name, [])) >= kind.at_least
+        if kind.enough(told := found.get(name, []))
     ]
 
 
