@@ -13,6 +13,7 @@ from functools import cache
 from pytest_pveha.handles import guest_paths, guest_process, storages
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.guest_devices import Hardware
+from pytest_pveha.handles.guest_paths import HostPath
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.storages import PATIENT
@@ -65,6 +66,9 @@ def needs(observer: Observer, nodes: Nodes) -> Answer:
     def own_data(name: str, path: str) -> bool:
         return guest_paths.on_own_disk(site.nodes[name], path, deadline(READ))
 
+    def used(hardware: Hardware, home: str) -> list[HostPath]:
+        return [needed for needed in hardware.paths if not needed.optional or exists(home, needed.path)]
+
     def lacking(hardware: Hardware, name: str, home: str) -> Iterator[str]:
         for bridge in sorted(hardware.bridges):
             if bridge not in links(name):
@@ -86,13 +90,16 @@ def needs(observer: Observer, nodes: Nodes) -> Answer:
         for volume, purpose in hardware.files.items():
             if volume not in volumes(name, volume.partition(":")[0]):
                 yield f"{purpose} {volume}"
-        for needed in hardware.paths:
-            if not (needed.data and own_data(home, needed.path)) and not exists(name, needed.path):
+        for needed in used(hardware, home):
+            if needed.by_hook or (needed.data and own_data(home, needed.path)):
+                continue
+            if not exists(name, needed.path):
                 yield f"{needed.path} ({needed.setting})"
 
     may = site.cluster.ha_rules(deadline(READ)).candidates()
     wrong: list[str] = []
     untold: list[str] = []
+    hooked: list[str] = []
     for guest in site.guests:
         service = view.manager.services.get(guest.sid)
         if service is None:
@@ -104,10 +111,11 @@ def needs(observer: Observer, nodes: Nodes) -> Answer:
         untold += [
             f"{mapping_name} of {guest.sid} isn't visible to our token (Mapping.Audit)" for mapping_name in hidden
         ]
+        hooked += [f"{needed.path} of {guest.sid}" for needed in hardware.paths if needed.by_hook]
         allowed = may.get(guest.sid, frozenset(site.nodes.names)) & frozenset(site.nodes.names)
         wrong += [
             f"{guest.sid} keeps data in {folder.path} ({folder.setting}), on a disk of {service.node}"
-            for folder in hardware.paths
+            for folder in used(hardware, service.node)
             if folder.data and allowed - {service.node} and own_data(service.node, folder.path)
         ]
         for name in sorted(allowed.intersection(nodes.names)):
@@ -117,4 +125,5 @@ def needs(observer: Observer, nodes: Nodes) -> Answer:
         return no("; ".join(wrong))
     if untold:
         return cant_tell("; ".join(untold))
-    return yes(f"every node that may run one of {len(site.guests)} HA guests has what it needs besides its disks")
+    found = f"every node that may run one of {len(site.guests)} HA guests has what it needs besides its disks"
+    return yes(f"{found}; not checked, because a hook may create it: {', '.join(hooked)}" if hooked else found)

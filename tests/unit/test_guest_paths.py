@@ -24,6 +24,12 @@ from pytest_pveha.handles.node import Node
         ("-serial unix:/run/serial,server,nowait -D /var/log/qemu.log", []),
         ("-no-reboot -smbios 'type=0,vendor=FOO'", []),
         ("-kernel '/boot/own", []),
+        ("-append 'root=/dev/vda ro' -fw_cfg name=opt/a,string=/srv/a -smbios type=11,value=/b", []),
+        ("-vnc unix:/run/vnc.sock -spice unix=on,addr=/run/spice.sock -trace events=a,file=/tmp/trace", []),
+        ("-object filter-dump,id=a,netdev=net0,file=/tmp/a.pcap -serial file:/var/log/a", []),
+        ("-chardev socket,id=a,path=/run/agent.sock,reconnect=1", []),
+        ("-virtfs local,path=/srv/a,mount_tag=/a -drive file=fat:rw:/srv/b", ["/srv/a", "/srv/b"]),
+        ("-netdev tap,id=a,script=/srv/up,downscript=/srv/down -serial /dev/ttyS1", ["/srv/up", "/dev/ttyS1"]),
     ],
 )
 def test_files_that_qemu_reads_are_needed(args: str, paths: list[str]) -> None:
@@ -41,6 +47,20 @@ def test_files_that_qemu_reads_are_needed(args: str, paths: list[str]) -> None:
         ("lxc.mount.entry", "tmpfs run tmpfs defaults", "", False),
         ("lxc.hook.pre-start", "/srv/start.sh --fast", "/srv/start.sh", False),
         ("lxc.seccomp.profile", "/srv/own.seccomp", "/srv/own.seccomp", False),
+        ("lxc.mount.entry", "/dev/ttyUSB3 dev/ttyUSB3 none bind,optional,create=file", "", False),
+        ("lxc.mount.entry", "/dev/ttyUSB0 dev/ttyUSB0 none bind,create=file", "/dev/ttyUSB0", False),
+        ("lxc.mount.entry", "/lib/modules lib/modules none bind 0 0", "/lib/modules", False),
+        ("lxc.mount.entry", r"/srv/my\040mail var/mail none bind", "/srv/my mail", True),
+        ("lxc.hook.pre-start", 'sh -c "chgrp 100993 /dev/dri/card2"', "/dev/dri/card2", False),
+        ("lxc.hook.pre-start", "sh -c 'chown 0:9 /dev/kfd && chmod 660 /dev/kfd'", "/dev/kfd", False),
+        ("lxc.hook.pre-start", 'sh -c "chown 0:9 /dev/dri/*"', "", False),
+        ("lxc.hook.pre-start", "sh -c 'chown 0:9 /dev/kfd || true'", "", False),
+        ("lxc.hook.pre-start", "sh -c '[ ! -f /dev/nvidia0 ] && /usr/bin/nvidia-modprobe -c0 -u'", "", False),
+        ("lxc.hook.pre-start", "mkdir -p /run/a", "", False),
+        ("lxc.hook.pre-start", "bash /srv/start.sh /run/a", "/srv/start.sh", False),
+        ("lxc.hook.autodev", 'sh -c "modprobe tun; cd ${LXC_ROOTFS_MOUNT}/dev; mknod /dev/a c 10 200"', "", False),
+        ("lxc.hook.post-stop", "/srv/stop.sh", "", False),
+        ("lxc.sysctl.kernel.core_pattern", "/var/crash/core", "", False),
         ("lxc.init.cmd", "/sbin/init", "", False),
         ("lxc.log.file", "/var/log/lxc/101.log", "", False),
         ("lxc.cgroup2.devices.allow", "c 226:0 rwm", "", False),
@@ -85,12 +105,13 @@ def test_devices_of_the_node_are_told_from_those_of_every_node(config: dict[str,
 @pytest.mark.parametrize(
     ("path", "own"),
     [("/srv/mail", True), ("/mnt/pve/vault/mail", False), ("/mnt/pve/vaults", True), ("/etc/pve/x", False),
-     ("/dev/dri", False)],
+     ("/dev/dri", False), ("/mnt/nas/mail", False)],
 )  # fmt: skip
 def test_data_on_the_nodes_own_disk(path: str, own: bool) -> None:
     """The longest mount point above the path decides."""
     table = (
         "/dev/mapper/pve-root / ext4 rw 0 0\n10.0.0.9:/x /mnt/pve/vault nfs4 rw 0 0\n/dev/fuse /etc/pve fuse rw 0 0\n"
+        "systemd-1 /mnt/nas autofs rw 0 0\n"
     )
     node = cast("Node", SimpleNamespace(command=lambda deadline, *words: table))
     assert on_own_disk(node, path, cast("object", None)) is own  # type: ignore[arg-type]

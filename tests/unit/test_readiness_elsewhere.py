@@ -37,26 +37,29 @@ GUESTS = """\
 class Node:
     """Has those bridges beside vmbr0, and the hook script or not."""
 
-    def __init__(self, name: str, *bridges: str, hook: bool = False, links: str = LINKS) -> None:
+    def __init__(self, name: str, *bridges: str, hook: bool = False, links: str = LINKS, path: str = "") -> None:
         self.name = name
+        self.ssh = SimpleNamespace(
+            run=lambda line, **_: SimpleNamespace(exit_status=0 if line.split()[-1] == path else 2, stderr=b"")
+        )
         self._links = links + "".join(f"{at}: {each}: <BROADCAST,UP> mtu 1500\n" for at, each in enumerate(bridges, 5))
         self._volumes = VOLUMES if hook else VOLUMES.split("\n")[0] + "\n"
 
     def command(self, deadline: object, *words: str) -> str:
-        return self._links if words[0] == "ip" else self._volumes
+        return {"ip": self._links, "cat": "/dev/sda3 / ext4 rw 0 0\n"}.get(words[0], self._volumes)
 
 
 PROCESSORS = {"n1": (32, LEVELS["x86-64-v4"] | {"rtm"}), "n2": (8, LEVELS["x86-64-v2-AES"])}
 MACHINES = {"n1": frozenset({"pc-q35-9.2", "pc-q35-10.1"}), "n2": frozenset({"pc-q35-9.2"})}
 
 
-def asked(config: dict[str, str], *nodes: Node, strict: str = "") -> tuple[str, str]:
+def asked(config: dict[str, str], *nodes: Node, strict: str = "", lxc: tuple[str, ...] = ()) -> tuple[str, str]:
     """The answer where vm:101 has that configuration, and a strict rule binds it to those nodes, if any."""
     rule = {"type": "node-affinity", "resources": "vm:101", "nodes": strict, "strict": "1"}
     rules = Rules({"r": rule} if strict else {}, None, {"vm:101": {}})
     cluster = SimpleNamespace(
         ha_rules=lambda deadline: rules,
-        hardware=lambda sid, node, deadline: hardware(config),
+        hardware=lambda sid, node, deadline: hardware(config, [line.partition(": ")[::2] for line in lxc]),
         processor=lambda node, deadline: PROCESSORS[node],
         machines=lambda node, deadline: MACHINES[node],
         mapped=lambda kind, deadline: {
@@ -103,6 +106,45 @@ def test_a_hook_script_that_one_node_lacks_is_named() -> None:
         "no",
         f"vm:101 needs hook script {HOOK}, missing on n2",
     )
+
+
+SOCKET = "/run/vfs/512-media.sock"
+VIRTIOFS = {"args": f"-chardev socket,id=fs0,path={SOCKET} -device vhost-user-fs-pci,chardev=fs0,tag=media"}
+
+
+def test_a_socket_that_the_hook_script_may_create_is_no_obstacle() -> None:
+    """It exists only where the VM runs. Without a hook script, nothing creates it."""
+    nodes = Node("n1", hook=True, path=SOCKET), Node("n2", hook=True)
+    verdict, saw = asked(VIRTIOFS | {"hookscript": HOOK}, *nodes)
+    assert verdict == "yes"
+    assert SOCKET in saw
+    assert asked(VIRTIOFS, *nodes) == ("no", f"vm:101 needs {SOCKET} (args), missing on n2")
+    assert asked({"args": "-kernel /srv/own", "hookscript": HOOK}, *nodes)[0] == "no"
+
+
+CHGRP = 'lxc.hook.pre-start: sh -c "chgrp 100993 /dev/dri/card2"'
+MOUNT = "lxc.mount.entry: {} mnt/a none bind,{}create=dir"
+
+
+@pytest.mark.parametrize(
+    ("lines", "first", "second", "verdict"),
+    [
+        ((MOUNT.format("/dev/serial/by-path", "optional,"),), "", "", "yes"),
+        ((MOUNT.format("/dev/serial/by-path", "optional,"),), "/dev/serial/by-path", "", "yes"),
+        ((MOUNT.format("/srv/mail", "optional,"),), "", "", "yes"),
+        ((MOUNT.format("/srv/mail", "optional,"),), "/srv/mail", "/srv/mail", "no"),
+        ((MOUNT.format("/dev/ttyUSB0", ""),), "", "", "no"),
+        ((MOUNT.format("/dev/net/tun", ""),), "/dev/net/tun", "/dev/net/tun", "yes"),
+        ((MOUNT.format("/dev/ppp", ""), "lxc.hook.pre-start: modprobe ppp_generic"), "/dev/ppp", "", "yes"),
+        ((CHGRP,), "/dev/dri/card2", "/dev/dri/card2", "yes"),
+        ((CHGRP,), "/dev/dri/card2", "", "no"),
+    ],
+)
+def test_lines_for_lxc_block_only_if_the_start_fails_or_data_stays_behind(
+    lines: tuple[str, ...], first: str, second: str, verdict: str
+) -> None:
+    """``first`` and ``second`` are the paths that the container's node and the other node have."""
+    assert asked({}, Node("n1", path=first), Node("n2", path=second), lxc=lines)[0] == verdict
 
 
 def test_a_file_for_cloud_init_that_one_node_lacks_is_named() -> None:
