@@ -89,8 +89,21 @@ def starts_all(observer: Observer, nodes: Nodes) -> Answer:
     after="boot-units",
 )
 def finds_cards(observer: Observer, nodes: Nodes) -> Answer:
-    """Cards are named anew at each boot, and a newer systemd, kernel or firmware names some of them otherwise."""
-    return _of_each_node(observer, nodes, lost_cards, "every card that a network needs keeps its name")
+    """Cards are named anew at each boot, and a newer systemd, kernel or firmware names some of them otherwise.
+
+    A name that can't be predicted is reported, but blocks nothing.
+    """
+    unknown: list[str] = []
+
+    def lost(node: Node, deadline: Deadline) -> Iterable[str]:
+        certain, uncertain = lost_cards(node, deadline)
+        unknown.extend(f"{card} of {node.name}" for card in uncertain)
+        return certain
+
+    answer = _of_each_node(observer, nodes, lost, "every card that a network needs keeps its name")
+    if unknown and answer.verdict == "yes":
+        return yes(f"no card is known to lose its name; udev can't predict the next name of {', '.join(unknown)}")
+    return answer
 
 
 @check_of_nodes(

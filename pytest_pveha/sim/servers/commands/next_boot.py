@@ -1,7 +1,7 @@
 """What a node says of its next boot: the order of its units, the names of its cards, its ZFS pools.
 
-Sources: systemd 252 and 257 in containers of Debian 12 and 13 (``systemd-analyze verify``); udev 252 (``udevadm
-test-builtin net_id``); OpenZFS 2.4, cmd/zdb/zdb.c (dump_cachefile) and zpool-list(8).
+Sources: systemd 252 and 257 in containers of Debian 12 and 13 (``systemd-analyze verify``); udev 257 (``udevadm``,
+udev/net/link-config.c); OpenZFS 2.4, cmd/zdb/zdb.c (dump_cachefile) and zpool-list(8).
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from pytest_pveha.sim.servers.shell import Invocation, Result
 
 CACHE = "/etc/zfs/zpool.cache"
 _CARDS = "/sys/class/net/"
+_DEFAULT_LINK = "/usr/lib/systemd/network/99-default.link"
 
 
 @command("systemd-analyze")
@@ -30,12 +31,14 @@ def _systemd_analyze(call: Invocation) -> Result:
 
 @command("udevadm")
 def _udevadm(call: Invocation) -> Result:
-    """``udevadm test-builtin net_id /sys/class/net/CARD``: the names that udev has for that card now."""
+    """``udevadm`` about a card. Only ``net_id`` has its next name: the default .link file keeps the present one."""
     match call.args:
         case ["test-builtin", "net_id", path] if path.startswith(_CARDS):
             card = path.removeprefix(_CARDS)
+        case ["test-builtin", "net_setup_link", path] | ["info", "--query=property", path] if path.startswith(_CARDS):
+            return Result(out=f"ID_NET_LINK_FILE={_DEFAULT_LINK}\nID_NET_NAME={path.removeprefix(_CARDS)}\n")
         case _:
-            return Result(1, err="udevadm: only `test-builtin net_id /sys/class/net/CARD` is played here\n")
+            return Result(1, err="udevadm: only `info`, `net_id` and `net_setup_link` of a card are played here\n")
     name = call.facts.world.points.ask("card_name", card, call.facts.node, card)
     kind = "ONBOARD" if name.startswith("eno") else "PATH"
     return Result(out=f"ID_NET_NAMING_SCHEME=v257\nID_NET_NAME_MAC=enx360000000202\nID_NET_NAME_{kind}={name}\n")
