@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
 from pytest_pveha.handles.guest_paths import HostPath, host_paths, passed_through
-from pytest_pveha.handles.processor_types import needed_features
+from pytest_pveha.handles.processor_types import inherited_features, needed_features
 
 _DRIVE = re.compile(r"(?:scsi|virtio|sata|ide|mp)\d+|efidisk0|tpmstate0|rootfs")
 _DEVICE = re.compile(r"hostpci\d+|usb\d+|dev\d+")
@@ -74,6 +74,8 @@ class Hardware:
     """Kind and name of each resource mapping that it uses (``pci``, ``gpu``). A mapping has a device per node."""
     paths: tuple[HostPath, ...] = ()
     """Files, folders and devices of the node that any other setting names."""
+    inherited: frozenset[str] = frozenset()
+    """The features that it gets from the node's CPU, if that has them."""
 
 
 def hardware(config: Mapping[str, str], raw: Iterable[tuple[str, str]] = ()) -> Hardware:
@@ -127,7 +129,7 @@ def hardware(config: Mapping[str, str], raw: Iterable[tuple[str, str]] = ()) -> 
     return Hardware(
         tuple(drives), tuple(devices), frozenset(bridges), frozenset(networks), files, cores,
         kind, needed_features(cpu), machine if re.search(r"-\d", machine) else "", kind == "host", frozenset(mapped),
-        host_paths(config, raw),
+        host_paths(config, raw), inherited_features(cpu),
     )  # fmt: skip
 
 

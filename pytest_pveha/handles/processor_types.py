@@ -61,6 +61,14 @@ _NAMED = {
 }
 """Type → the type that it extends, and what it adds."""
 
+_UNNAMED = (
+    "vmx svm hle rtm mpx pku pcid pdpe1gb la57 smep smap umip rdtscp 3dnowprefetch xsaveopt xsaves clzero rdpru "
+    "wbnoinvd movdiri movdir64b serialize tsxldtrk avx512_vp2intersect"
+)
+_USED = frozenset(" ".join([_UNNAMED, *(added for _, added in _NAMED.values())]).split()) - {"erms"}
+"""Features that a guest's kernel or programs use if they find them. The kernel lists many more, which differ with
+microcode, firmware settings and power management, or are only hints."""
+
 _VARIANT = re.compile(r"(?P<name>.+?)(?P<no_tsx>-noTSX)?(?:-IBRS|-IBPB)?(?:-v(?P<version>\d+))?")
 _NO_TSX_SINCE = {
     "Haswell": 2, "Broadwell": 2, "Skylake-Client": 3, "Skylake-Server": 3, "Cascadelake-Server": 3, "Cooperlake": 99,
@@ -69,17 +77,26 @@ _NO_TSX_SINCE = {
 """The types with transactional memory, which many nodes have switched off, and their first version without it."""
 
 
-def needed_features(cpu: str) -> frozenset[str]:
-    """Return what the setting ``cpu`` of a VM needs (qm.conf(5)); nothing for a type that any node has, or unknown."""
-    kind, *options = cpu.split(",")
-    wanted = {
+def inherited_features(cpu: str) -> frozenset[str]:
+    """Return the features that a VM with that setting ``cpu`` gets if its node has them; nothing for a named type."""
+    kind = cpu.partition(",")[0].removeprefix("cputype=")
+    return (_USED | LEVELS["x86-64-v4"]) - _flags(cpu, "-") if kind in ("host", "max") else frozenset()
+
+
+def _flags(cpu: str, sign: str) -> set[str]:
+    """Return the features that the setting switches on (``+``) or off (``-``)."""
+    return {
         flag[1:].replace("-", "_")
-        for option in options
+        for option in cpu.split(",")
         if option.startswith("flags=")
         for flag in option.removeprefix("flags=").split(";")
-        if flag.startswith("+")
+        if flag.startswith(sign)
     }
-    kind = kind.removeprefix("cputype=")
+
+
+def needed_features(cpu: str) -> frozenset[str]:
+    """Return what the setting ``cpu`` of a VM needs (qm.conf(5)); nothing for a type that any node has, or unknown."""
+    kind, wanted = cpu.partition(",")[0].removeprefix("cputype="), _flags(cpu, "+")
     if kind in LEVELS:
         return LEVELS[kind] | wanted
     variant = _VARIANT.fullmatch(kind.replace("Icelake-Client", "Icelake-Server"))

@@ -1,0 +1,47 @@
+"""Whether a VM with its node's processor finds the same features after a live migration."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any, cast
+
+import pytest
+
+from pytest_pveha.handles.guest_devices import hardware
+from pytest_pveha.readiness import alike
+
+COMMON = "fpu sse sse2 pni ssse3 sse4_1 sse4_2 popcnt cx16 aes avx avx2 bmi1 bmi2 f16c fma abm movbe xsave"
+INTEL, AMD = "vmx hle rtm mpx pcid invpcid", "svm sse4a misalignsse sha_ni"
+
+
+@pytest.mark.parametrize(
+    ("cpu", "home", "other", "lacking"),
+    [
+        ("host", INTEL, AMD, "hle, invpcid, mpx, pcid, rtm, vmx"),
+        ("host", AMD, INTEL, "misalignsse, sha_ni, sse4a, svm"),
+        ("max", "vmx avx512_vnni", "vmx", "avx512_vnni"),
+        ("host", "vmx avx512f", "vmx", "avx512f"),
+        ("host", "vmx", "vmx avx512f", ""),
+        ("host", "vmx ht hwp est md_clear flush_l1d erms smx", "vmx", ""),
+        ("cputype=host,flags=-pcid", "vmx pcid", "vmx", ""),
+        ("x86-64-v3", INTEL, AMD, ""),
+    ],
+)
+def test_features_that_the_other_node_lacks_are_named(cpu: str, home: str, other: str, lacking: str) -> None:
+    """Flags of microcode, firmware settings and power management don't count."""
+    flags = {"n1": home, "n2": other}
+    cluster = SimpleNamespace(
+        processor=lambda node, deadline: (8, frozenset(f"{COMMON} {flags[node]}".split())),
+        ha_rules=lambda deadline: SimpleNamespace(candidates=dict),
+        hardware=lambda sid, node, deadline: hardware({"cpu": cpu}),
+    )
+    site = SimpleNamespace(
+        clock=SimpleNamespace(deadline=lambda seconds: None),
+        cluster=cluster,
+        guests=SimpleNamespace(sids=("vm:101",)),
+        nodes=SimpleNamespace(names=tuple(flags)),
+    )
+    view = SimpleNamespace(manager=SimpleNamespace(services={"vm:101": SimpleNamespace(node="n1")}))
+    answer = alike._processors.ask(cast("Any", SimpleNamespace(site=site, look=lambda: view)))
+    assert answer.verdict == ("no" if lacking else "yes")
+    assert not lacking or answer.saw == f"vm:101 may use features of n1 that n2 lacks: {lacking}"
