@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from pytest_pveha.handles import watchdog
 from pytest_pveha.handles.guest import Nodes
-from pytest_pveha.handles.processor_types import LEVELS
 from pytest_pveha.observe.answer import Answer, no, not_there, yes
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.upkeep import same_version
@@ -60,13 +59,14 @@ def _processors(observer: Observer) -> Answer:
     view = observer.look()
     if view.manager is None:
         return view.unseen()
-    able = {name: site.cluster.processor(name, deadline(READ))[1] & LEVELS["x86-64-v4"] for name in site.nodes.names}
+    able = {name: site.cluster.processor(name, deadline(READ))[1] for name in site.nodes.names}
     may = site.cluster.ha_rules(deadline(READ)).candidates()
     wrong = []
     for sid in sorted({*site.guests.sids} & view.manager.services.keys()):
         home = view.manager.services[sid].node
-        if home in able and site.cluster.hardware(sid, home, deadline(READ)).as_its_node:
+        if home in able:
+            used = able[home] & site.cluster.hardware(sid, home, deadline(READ)).inherited
             for name in sorted(may.get(sid, able.keys()) & able.keys()):
-                if lacking := sorted(able[home] - able[name]):
+                if lacking := sorted(used - able[name]):
                     wrong.append(f"{sid} may use features of {home} that {name} lacks: {', '.join(lacking)}")
     return no("; ".join(wrong)) if wrong else yes("no HA guest uses processor features that another node lacks")

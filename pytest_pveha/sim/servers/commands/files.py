@@ -366,7 +366,7 @@ def _search_below(call: Invocation) -> Result:
 
 @command("grep")
 def _grep(call: Invocation) -> Result:
-    if any(re.fullmatch(r"-[a-zA-Z]*r[a-zA-Z]*", arg) for arg in call.args):
+    if any(re.fullmatch(r"-[a-zA-Z]*[rR][a-zA-Z]*", arg) for arg in call.args):
         return _search_below(call)
     flags = "".join(arg[1:] for arg in call.args if re.fullmatch(r"-[a-zA-Z]+", arg))
     rest = [arg for arg in call.args if not re.fullmatch(r"-[a-zA-Z]+|--", arg)]
