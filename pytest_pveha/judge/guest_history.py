@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from typing import Final
 
 from pytest_pveha.judge.intervals import Span, Spell, changes, spells_of
+from pytest_pveha.judge.intervals import touches as touches
 from pytest_pveha.judge.measured import seconds_down
-from pytest_pveha.judge.measures.durations import LASTING
-from pytest_pveha.judge.outages import NOTICED, outages, readdressed
+from pytest_pveha.judge.outages import LASTING, NOTICED, asked_by, outages, readdressed, timing_probes
 from pytest_pveha.judge.records import NEVER, SECOND, Seen, TestFacts, mapping, real
 
 MOVING: Final = ("migrate", "relocate")
@@ -48,11 +48,6 @@ class Interruption:
 
     span: Span
     words: str
-
-
-def touches(span: Span, others: Sequence[Span]) -> bool:
-    """Return whether the span shares a moment with one of the others."""
-    return any(begin <= span[1] and span[0] <= end for begin, end in others)
 
 
 def starts(test: TestFacts, sid: str) -> list[Span]:
@@ -193,7 +188,7 @@ def silences(test: TestFacts, probe: str) -> list[Spell]:
 
 
 def interruptions(test: TestFacts, sid: str) -> Iterator[list[Interruption]]:
-    """Yield, for each probe of the guest, its outages that began after the first fault and that nobody asked for.
+    """Yield, for each probe that times the guest, its outages since the first fault that nobody asked for.
 
     Outages under five seconds count only if there are three, or if they add up to ten seconds. Then the first is one
     interruption, and all later ones together are a second. A live migration explains only outages under ten seconds.
@@ -206,8 +201,8 @@ def interruptions(test: TestFacts, sid: str) -> Iterator[list[Interruption]]:
         return touches(spell.begin, wanted) and not (_length(spell.surely) >= LASTING and touches(spell.begin, live))
 
     stall = real(mapping(mapping(test.scene.get("guests")).get(sid)).get("stall")) or 0
-    for probe in test.probes(sid):
-        kind = test.watched.get(probe, ("", "", 0))[1]
+    for probe in timing_probes(test, sid):
+        kind = asked_by(test, probe)
         least = stall * SECOND if kind in NEED_DISKS else 0
         away = [spell for spell in silences(test, probe) if spell.begin[1] >= first]
         away = [spell for spell in away if not explained(spell) and _length(spell.surely) >= least]

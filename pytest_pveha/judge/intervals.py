@@ -29,6 +29,11 @@ class Spell:
         return self.begin[0], self.end[1]
 
 
+def touches(span: Span, others: Sequence[Span]) -> bool:
+    """Return whether the span shares a moment with one of the others."""
+    return any(begin <= span[1] and span[0] <= end for begin, end in others)
+
+
 def spells_of(test: TestFacts, what: str, value: str, until: int) -> list[Spell]:
     """Return when ``what`` had that value. An end that was not seen is ``until``."""
     return spells_among(test, what, {value}, until)

@@ -10,10 +10,15 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Final
 
-from pytest_pveha.judge.records import SECOND, Streak, TestFacts, known
+from pytest_pveha.judge.intervals import touches
+from pytest_pveha.judge.records import NEVER, SECOND, Streak, TestFacts, known
 
 NOTICED: Final = 5 * SECOND
 """An outage of this length (ns) is an interruption by itself. The suites allow less where nothing is to happen."""
+
+
+LASTING: Final = 10 * SECOND
+"""Good answers for this long (ns), or until the samples end, are a lasting recovery."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,6 +136,38 @@ def hidden(runs: Sequence[Streak], limit: int) -> list[tuple[int, int]]:
         if left.answer == right.answer == "good" and right.first - left.last_end > limit:
             spans.append((left.last, right.first_end))
     return sorted(spans)
+
+
+def asked_by(test: TestFacts, probe: str) -> str:
+    """Return the probe's kind: ``tcp``, ``http``, ``icmp`` or ``agent``."""
+    return test.watched[probe][1] if probe in test.watched else ""
+
+
+def timing_probes(test: TestFacts, sid: str) -> dict[str, list[Streak]]:
+    """Return the probes that time the guest, each with its streaks: those whose failure its users would notice.
+
+    Users don't notice a late agent, so it counts only if no port or page of the guest is probed, or if these answered
+    on while the guest was gone.
+    """
+    probes = test.probes(sid)
+    served = [runs for name, runs in probes.items() if asked_by(test, name) in ("tcp", "http")]
+    return {
+        name: runs
+        for name, runs in probes.items()
+        if not served or asked_by(test, name) != "agent" or _gone_unnoticed(test, sid, name, served)
+    }
+
+
+def _gone_unnoticed(test: TestFacts, sid: str, agent: str, served: Sequence[Sequence[Streak]]) -> bool:
+    """Return whether the guest's process ended and its agent was silent for long, but no other probe failed."""
+    ends = [(seen.low, seen.high) for seen in test.told(f"runs/{sid}@") if seen.new == "gone"]
+    failed = [(run.first, run.last_end) for runs in served for run in runs if run.answer == "bad"]
+    silent = [
+        (outage.start_low or 0, outage.end_high or NEVER)
+        for outage in outages(test.sampled(agent), test.limit(agent))
+        if outage.low >= LASTING
+    ]
+    return any(touches(span, ends) and not touches(span, failed) for span in silent)
 
 
 def readdressed(test: TestFacts, sid: str, outage: tuple[int, int]) -> bool:

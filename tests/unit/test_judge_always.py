@@ -498,7 +498,8 @@ def test_a_new_address_explains_only_its_own_silence(kind: str, outage: tuple[in
     """That is the time from the change until the probes ask there, for a bystander as after a recovery."""
     bystander, recovered = (seen(f"address/vm:{vmid}", "192.0.2.7", "192.0.2.8", 300, 320) for vmid in (103, 101))
     assert beside(*probed(kind, "vm:103", outage), bystander)["verdict"] == verdict
-    assert result_of("relapses", *probed(kind, "vm:101", (0, 147), outage), recovered)[0] == verdict
+    if kind != "agent":  # a port of that guest is probed too, so its agent doesn't count
+        assert result_of("relapses", *probed(kind, "vm:101", (0, 147), outage), recovered)[0] == verdict
 
 
 def test_a_guest_may_reboot_itself() -> None:

@@ -194,40 +194,16 @@ def watched(probe: str, what: str) -> Entry:
     return Entry("watch", {"probe": probe, "subject": "vm:101", "what": what, "period_ms": 4000}, TEST)
 
 
-def test_who_could_not_be_asked_is_vouched_for() -> None:
-    """While the cluster's API hangs no agent can be asked: another probe that the guest answered all along tells."""
-    agent = [
-        samples("agent:vm:101", "good", -30, 20),
-        samples("agent:vm:101", "unknown", 24, 24),
-        samples("agent:vm:101", "good", 36, 90),
-    ]
-    agent.insert(0, watched("agent:vm:101", "agent"))
-    port = samples("tcp:vm:101", "good", -30, 90)
-    assert judge_downtime(sampled(*agent, port), "vm:101", {}).high == 0.1
-    assert judge_downtime(sampled(watched("agent:vm:101", "http"), *agent[1:], port), "vm:101", {}).high == 16.002, (
-        "a page"
-    )
-    blind = [samples("tcp:vm:101", "good", -30, 22), samples("tcp:vm:101", "good", 35, 90)]
-    assert judge_downtime(sampled(*agent, *blind), "vm:101", {}).high == 16.002, "nobody vouches"
-    silent = [*agent[:2], agent[3]]
-    assert judge_downtime(sampled(*silent, port), "vm:101", {}).high == 16.002, "it was not asked, though it could be"
-    gone = [samples("tcp:vm:101", "good", -30, 25), samples("tcp:vm:101", "bad", 25.1, 28)]
-    back = samples("tcp:vm:101", "good", 28.1, 90)
-    assert judge_downtime(sampled(*agent, *gone, back), "vm:101", {}).high == 16.002, "it was away itself"
-    echo = [watched("icmp:vm:101", "icmp"), samples("icmp:vm:101", "good", -30, 90)]
-    assert judge_downtime(sampled(*agent, *blind, *echo), "vm:101", {}).high == 16.002, "only its kernel answered"
-
-
 def test_an_agent_may_be_down_since_its_last_answer() -> None:
     """The API fails with the guest's node, so the outage's start is unknown. The upper bound has the whole gap."""
+    run = [entry for entry in accepted_run() if entry.kind not in ("samples", "seen", "watch")]
     good, unknown = samples("agent:vm:101", "good", -30, 0), samples("agent:vm:101", "unknown", 4, 56)
     rest = [samples("agent:vm:101", "bad", 60, 100), samples("agent:vm:101", "good", 100.1, 200)]
-    rest.append(samples("tcp:vm:101", "good", -30, 200))
-    measured = judge_downtime(sampled(watched("agent:vm:101", "agent"), good, unknown, *rest), "vm:101", {})
+    measured = judge_downtime(facts([*run, watched("agent:vm:101", "agent"), good, unknown, *rest]), "vm:101", {})
     assert (measured.low, measured.high) == pytest.approx((40, 100.1), abs=0.01)
     for kind, gap in (("agent", []), ("http", [unknown])):
         with pytest.raises(Inconclusive, match="at the start of an outage"):
-            judge_downtime(sampled(watched("agent:vm:101", kind), good, *gap, *rest), "vm:101", {})
+            judge_downtime(facts([*run, watched("agent:vm:101", kind), good, *gap, *rest]), "vm:101", {})
 
 
 def test_a_blind_spot_within_an_outage_is_not_certain() -> None:

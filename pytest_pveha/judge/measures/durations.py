@@ -13,12 +13,9 @@ from typing import Any, Final
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.incident import begin_of, effect_of
 from pytest_pveha.judge.measured import Measured, at_least, between, seconds_down, seconds_up
-from pytest_pveha.judge.outages import Outage, hidden, outages, readdressed
+from pytest_pveha.judge.outages import LASTING, NOTICED, Outage, asked_by, hidden, outages, readdressed, timing_probes
 from pytest_pveha.judge.records import SECOND, Streak, TestFacts, known, mapping, real
 from pytest_pveha.judge.registry import Definition, HasSid, Measure
-
-LASTING: Final = 10 * SECOND
-"""Good answers for this long (ns), or until the samples end, are a lasting recovery."""
 
 PAUSING: Final = ("qmsnapshot", "vzsnapshot", "vzdump")
 """Types of tasks that may pause a guest."""
@@ -36,7 +33,7 @@ class Recovery:
 
 
 def judge_recovery_time(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Return the seconds from the fault taking effect to the first lasting good answer of all the subject's probes.
+    """Return the seconds from the fault taking effect to the first lasting good answer of all timing probes.
 
     Raises:
         Inconclusive: not watched before the fault, no outage seen, or a gap of two periods at an end of it.
@@ -46,7 +43,22 @@ def judge_recovery_time(test: TestFacts, subject: str, params: Mapping[str, Any]
     recovered = recovery(test, subject)
     if recovered.high is None:
         return at_least(max(0, recovered.low - high))
-    return between(max(0, recovered.low - high), max(0, recovered.high - low))
+    return between(max(0, recovered.low - high), max(0, recovered.high - _earliest_effect(test, subject, low)))
+
+
+def _earliest_effect(test: TestFacts, subject: str, low: int) -> int:
+    """Return the effect's lower bound (mono ns); an earlier one if the subject was surely down by then already.
+
+    A BMC may say "on" for a while after its machine has stopped.
+    """
+    begin = begin_of(test)
+    starts = [
+        max(begin, outage.start_low or begin)
+        for name, runs in _probes(test, subject).items()
+        for outage in outages(runs, test.limit(name))
+        if outage.start_high < low <= outage.end_low
+    ]
+    return min([low, *starts])
 
 
 @Definition(
@@ -61,7 +73,7 @@ def recovery_time(guests: Iterable[HasSid]) -> Measure:
 
 
 def recovery(test: TestFacts, subject: str) -> Recovery:
-    """Return when all the subject's probes gave lasting good answers again."""
+    """Return when all probes that time the subject gave lasting good answers again."""
     fault, low, high = effect_of(test)
     begin = begin_of(test)
     probes = _probes(test, subject)
@@ -89,7 +101,7 @@ def _fenced(test: TestFacts, subject: str, begin: int) -> int:
 
 
 def _probes(test: TestFacts, subject: str) -> dict[str, list[Streak]]:
-    probes = test.probes(subject)
+    probes = timing_probes(test, subject)
     if not probes:
         raise Inconclusive(f"{subject} was not watched")
     for name, runs in probes.items():
@@ -168,8 +180,9 @@ def _surely_good(probe: str, stretch: Sequence[Streak], limit: int) -> Streak:
 
 
 def judge_downtime(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Return for how many seconds any of the subject's probes had no good answer, from the fault to the last claim.
+    """Return for how many seconds any timing probe had no good answer, from the fault to the last claim.
 
+    Beside a ping, an agent adds only its outages of five seconds or more.
     Later outages don't count: the run moves guests back after the heal, and a container is away meanwhile.
 
     Raises:
@@ -196,23 +209,24 @@ def judge_downtime(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
         away = [outage for outage in outages(runs, limit) if begin is None or outage.end_low >= begin]
         away = [outage for outage in away if until is None or outage.start_low is None or outage.start_low < until]
         away = [outage for outage in away if not _by_people(test, subject, outage)]
-        if _asked_by(test, name) != "agent":
+        agent = asked_by(test, name) == "agent"
+        if not agent:
             away = [outage for outage in away if not readdressed(test, subject, (outage.start_high, outage.end_low))]
+        elif len(probes) > 1 and not (away := [outage for outage in away if outage.low >= NOTICED]):
+            continue
         if away and test.told(f"reboots/{subject}"):
             raise Inconclusive("the guest rebooted from inside meanwhile, so nobody knows which outage was its own")
         if any(outage.end_high is None for outage in away):
             return at_least(sum(outage.low for outage in away))
         if silent := _unseen(test, answers[-1], limit):
             blind = f"probe {name} was not asked for the last {seconds_up(silent):.1f} s before the claim"
-        if _asked_by(test, name) == "agent":
+        if agent:
             away = [_from_last_answer(runs, outage) for outage in away]
         low = max(low, sum(_covered(name, outage).low for outage in away))
         spans += [
             (outage.start_low, outage.end_high) for outage in away if outage.start_low is not None and outage.end_high
         ]
         unseen = [span for span in hidden(runs, limit) if begin is None or span[1] >= begin]
-        if _asked_by(test, name) == "agent":
-            unseen = [span for span in unseen if not (_could_not_ask(runs, span) and _vouched(test, probes, span))]
         spans += [span for span in unseen if until is None or span[0] < until]
         worst_gap = max(worst_gap, *(run.worst_gap for run in answers))
     if blind:
@@ -264,11 +278,6 @@ def downtime(guests: Iterable[HasSid]) -> Measure:
     return Measure(guests=tuple(guests))
 
 
-def _asked_by(test: TestFacts, name: str) -> str:
-    """Return the probe's kind: ``tcp``, ``http``, ``icmp`` or ``agent``."""
-    return test.watched[name][1] if name in test.watched else ""
-
-
 def _could_not_ask(runs: Sequence[Streak], span: tuple[int, int]) -> bool:
     """Return whether the span has no answer because nobody could ask, such as while the cluster's API hangs."""
     return any(run.answer == "unknown" and span[0] <= run.first <= span[1] for run in runs)
@@ -279,19 +288,6 @@ def _from_last_answer(runs: Sequence[Streak], outage: Outage) -> Outage:
     if outage.start_low is not None and _could_not_ask(runs, (outage.start_low, outage.start_high)):
         return replace(outage, covered_start=True)
     return outage
-
-
-def _vouched(test: TestFacts, probes: Mapping[str, list[Streak]], span: tuple[int, int]) -> bool:
-    """Return whether the subject's application gave good answers in the whole span; echoes come from its kernel."""
-    for name, runs in probes.items():
-        if _asked_by(test, name) not in ("tcp", "http"):
-            continue
-        limit, answers = test.limit(name), known(runs)
-        there = answers[0].first <= span[0] and answers[-1].last_end >= span[1]
-        bad = any(run.answer == "bad" and run.first <= span[1] and run.last_end >= span[0] for run in answers)
-        if there and not bad and not any(low <= span[1] and high >= span[0] for low, high in hidden(runs, limit)):
-            return True
-    return False
 
 
 def _unseen(test: TestFacts, last: Streak, limit: int) -> int:
