@@ -34,12 +34,12 @@ class KeptShell:
         self.channel = channel
         self._before = before
 
-    def run(self, quoted: str) -> tuple[int, bytes, bytes]:
-        """Return exit status, stdout and stderr of a command, one quoted word. Raises EOFError if the shell ended.
+    def run(self, program: str) -> tuple[int, bytes, bytes]:
+        """Return exit status, stdout and stderr of one program with quoted words. Raises EOFError if the shell ended.
 
         If a signal ended the command, the status is 128 plus the signal's number, as in any shell.
         """
-        line = f"{MARKED}{self._before}sh -c {quoted} </dev/null; echo {_MARK} $?; echo {_MARK} >&2\n"
+        line = f"{MARKED}{self._before}{program} </dev/null; echo {_MARK} $?; echo {_MARK} >&2\n"
         self.channel.sendall(line.encode())
         waiting = select.poll()
         waiting.register(self.channel.fileno(), select.POLLIN)

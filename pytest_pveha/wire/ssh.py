@@ -1,6 +1,7 @@
 """Commands on a node over SSH (paramiko): only known host keys, and a deadline for every command.
 
 Nothing runs twice: a command is sent at most once. If the link dies after that, Unreachable says so.
+sshd doesn't end a command whose client is gone, so a command that changes nothing runs under timeout(1).
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ import contextlib
 import hashlib
 import io
 import logging
+import math
 import re
 import select
 import shlex
@@ -101,6 +103,14 @@ def quote(*words: str | int | Path) -> ShellLine:
     return ShellLine(" ".join(shlex.quote(str(word)) for word in words))
 
 
+def killed_after(deadline: Deadline, late: float = 1.0) -> tuple[str, ...]:
+    """Return the words that kill a program and its children so many seconds after the deadline (timeout(1)).
+
+    By default the caller has given up by then, so it never takes the kill for the program's own result.
+    """
+    return "timeout", "--signal=KILL", str(max(1, math.ceil(deadline.remaining() + late)))
+
+
 class Ssh:
     """Commands on one target. Connects at the first command, and again if the connection is gone.
 
@@ -130,7 +140,8 @@ class Ssh:
 
         Args:
             command: words and values put together by ``quote``.
-            acts: the command changes something. A lost link is then reported as "unknown whether it ran".
+            acts: the command changes something. A lost link is then reported as "unknown whether it ran", and the
+                command runs on after the deadline. Any other command is killed there, with its children.
             reads: the command only reads, and leaves nothing behind that could still write. It may be repeated if a
                 kept connection had died, and runs in a shell that stays open, which takes half the time.
             input: the standard input; empty by default.
@@ -170,8 +181,12 @@ class Ssh:
                     link.open()
                 link.end()
             asked_at = self._clock.now()
+            line = quote("sh", "-c", command) if acts else quote(*killed_after(deadline), "sh", "-c", command)
             with self._clock.guard(deadline, link.begin(), peers=[self._addresses.port]):
-                status, stdout, stderr = link.read(command) if reads and input is None else link.execute(command, input)
+                if reads and input is None:
+                    status, stdout, stderr = link.read(line)
+                else:
+                    status, stdout, stderr = link.execute(command if acts else f"exec {line}", input)
         except Exception as error:
             link.close()
             failure = self._meaning(error, link, command, acts)
@@ -273,8 +288,8 @@ class _Link:
             if here + 1 < len(self._route):
                 sock = _through(transport, target, self._route[here + 1])
 
-    def read(self, command: str) -> tuple[int, bytes, bytes]:
-        """Return exit status, stdout and stderr of a ``command`` that only reads."""
+    def read(self, program: ShellLine) -> tuple[int, bytes, bytes]:
+        """Return exit status, stdout and stderr of one program that only reads."""
         if self._socket is not None:
             self._hold.take(self._socket)
         shell, kept = self._shell, self._shell is not None
@@ -285,7 +300,7 @@ class _Link:
         self._channel = shell.channel
         self.sent = True
         try:
-            return shell.run(quote(command))
+            return shell.run(program)
         except (EOFError, OSError, paramiko.SSHException):
             # a kept shell had died meanwhile: the question changes nothing, so ask it again over a new one
             self.sent = not kept or self._hold.severed
@@ -619,4 +634,4 @@ def _quieten() -> None:
     logging.getLogger(_LOG).addFilter(_demote)
 
 
-__all__ = ["CommandResult", "ShellLine", "Ssh", "SshTarget", "quote"]
+__all__ = ["CommandResult", "ShellLine", "Ssh", "SshTarget", "killed_after", "quote"]

@@ -128,9 +128,11 @@ class Server:
 
     @staticmethod
     def _kill(child: asyncio.subprocess.Process) -> None:
-        if child.returncode is None:
+        """End the child's whole session: timeout(1) has a process group of its own there."""
+        for pid in (int(entry.name) for entry in Path("/proc").glob("[0-9]*")) if child.returncode is None else ():
             with contextlib.suppress(ProcessLookupError):
-                os.killpg(child.pid, signal.SIGKILL)
+                if os.getsid(pid) == child.pid:
+                    os.killpg(os.getpgid(pid), signal.SIGKILL)
 
     async def _feed(self, source: asyncssh.SSHReader[bytes], sink: asyncio.StreamWriter) -> None:
         with contextlib.suppress(OSError, asyncssh.Error):
@@ -180,7 +182,8 @@ class Server:
 def as_asked(line: str) -> str:
     """The command as the client was asked to run it: it goes out under sh, behind a mark and its language."""
     script = shlex.split(line)[-1] if line.startswith("exec sh -c ") else line
-    return script.rpartition("export LC_ALL=C; ")[2]
+    command = script.rpartition("export LC_ALL=C; ")[2]
+    return shlex.split(command)[-1] if command.startswith("exec timeout --signal=KILL ") else command
 
 
 def public(key: asyncssh.SSHKey) -> str:
@@ -433,7 +436,7 @@ def test_a_kept_shell_that_died_is_opened_anew(bench: Bench) -> None:
     bench.server.cut_now()
     assert client.run("echo again", deadline=bench.within(), reads=True).stdout == b"again\n"
     with pytest.raises(Unreachable, match="its shell has ended"):
-        client.run("kill -9 $PPID", deadline=bench.within(), reads=True)
+        client.run("kill -9 $(cut -d' ' -f4 /proc/$PPID/stat)", deadline=bench.within(), reads=True)
     assert client.run("echo once more", deadline=bench.within(), reads=True).stdout == b"once more\n"
 
 
@@ -444,6 +447,31 @@ def test_a_question_that_hangs_ends_at_its_deadline(bench: Bench) -> None:
     with pytest.raises(Unreachable, match=r"did not answer within the deadline\. `sleep 60` .* its result is lost"):
         client.run("sleep 60", deadline=bench.within(0.4), reads=True)
     assert client.run("echo on", deadline=bench.within(), reads=True).stdout == b"on\n"
+
+
+def test_a_command_that_changes_nothing_does_not_outlive_its_deadline(bench: Bench) -> None:
+    """It is killed on the node with its children, so that questions don't pile up there. An act runs on."""
+    pids = {}
+    for name, how in (("acts", {"acts": True}), ("session", {}), ("kept", {"reads": True})):
+        client, file = bench.ssh(), bench.folder / name
+        client.run("true", deadline=bench.within(), **how)
+        with pytest.raises(Unreachable):
+            client.run(f"sleep 60 & echo $! > {quote(file)}; wait", deadline=bench.within(0.3), **how)
+        pids[name] = file
+
+    def running() -> list[str]:
+        return [name for name, file in pids.items() if _runs(int(file.read_text()))]
+
+    until = bench.within(10)
+    while not until.expired() and not (all(file.exists() for file in pids.values()) and running() == ["acts"]):
+        time.sleep(0.05)
+    assert running() == ["acts"]
+
+
+def _runs(pid: int) -> bool:
+    with contextlib.suppress(OSError):
+        return bool(Path(f"/proc/{pid}/cmdline").read_bytes())
+    return False
 
 
 def test_a_command_ended_by_a_signal(bench: Bench) -> None:
