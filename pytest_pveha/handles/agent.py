@@ -1,10 +1,11 @@
-"""Run programs in a guest: through the QEMU guest agent of a VM, or with ``pct exec`` on a container's node.
+"""Run programs in a guest: through the QEMU guest agent of a VM, or with ``lxc-attach`` on a container's node.
 
 Both run a list of words as root inside the guest, never a shell line; a script goes in as input. Each call has a
-deadline. A process that outlives its call keeps running.
+deadline. In a container, a program that outlives it is killed; in a VM it keeps running.
 
 Sources: the REST schemas of PVE 8.4 and 9 (``…/qemu/{vmid}/agent/*``), qemu-server (src/PVE/API2/Qemu/Agent.pm,
-src/PVE/QemuServer/Agent.pm), QEMU's qga/qapi-schema.json (guest-exec keeps 16 MiB of each output), pct(1).
+src/PVE/QemuServer/Agent.pm), QEMU's qga/qapi-schema.json (guest-exec keeps 16 MiB of each output),
+pve-container 6.1.10 (src/PVE/CLI/pct.pm, exec), lxc-attach(1).
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.json_reply import an_object
 from pytest_pveha.handles.shell import into, quote
 from pytest_pveha.wire.pve_api import PveApi, Reply, api_path
+from pytest_pveha.wire.ssh import CommandResult, killed_after
 
 LARGEST_WRITE: Final = 61440
 """Largest ``content`` of ``file-write`` (maxLength in its schema), in characters of base64."""
@@ -32,6 +34,15 @@ ASK_AGAIN: Final = 0.1
 
 NOT_RUNNING: Final = ("QEMU guest agent is not running", "is not running", "No QEMU guest agent configured")
 """PVE's messages, with status 500, for a guest that can't answer (qemu-server, QemuServer/Agent.pm)."""
+
+_NO_INIT: Final = "Failed to get init pid"
+"""Message of lxc-attach for a container that is stopped, or unknown on that node (seen with LXC 5.0.2)."""
+_KILLED: Final = 128 + 9
+"""Exit status after SIGKILL."""
+_EARLY: Final = 1.5
+"""A container's ping is killed up to so many seconds before its deadline, so that the node's reply comes in time.
+
+Of the probe's 3.7 s that leaves three, which PVE gives a VM's agent too (qemu-server, QemuServer/Agent.pm)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -206,25 +217,47 @@ def _meant(error: ProtocolError) -> ProtocolError:
 
 
 class Container:
-    """A container, through ``pct exec`` on its node. It needs no agent."""
+    """A container, through ``lxc-attach`` on its node. It needs no agent.
+
+    ``pct exec`` runs the same command, but first loads Proxmox's Perl modules, which takes about a second of CPU time.
+    """
 
     def __init__(self, sid: str, node: str, nodes: Nodes) -> None:
         self.sid = sid
         self.node = node
         self._nodes = nodes
+        self._unanswered = False
+        """Whether the last ping may still be on the node. No signal ends one that waits for a hung disk."""
 
     def ping(self, deadline: Deadline) -> None:
-        ran = self.run(deadline, "true")
-        if ran.status != 0:
+        words = self._attached("true")
+        if self._unanswered and self._still_runs(words, deadline):
+            raise AgentAway(f"{self.sid}: the last `true` still hangs in it")
+        self._unanswered = True
+        line = quote(*killed_after(deadline, late=-_EARLY), *words)
+        result = self._nodes[self.node].ssh.run(line, deadline=deadline, reads=True)
+        if result.exit_status == _KILLED:
+            raise AgentAway(f"{self.sid}: `true` didn't end in time in it")
+        self._unanswered = False
+        if (ran := self._result(result)).status != 0:
             raise AgentAway(f"{self.sid}: `true` ended with status {ran.status} in it: {ran.err.strip()[:200]}")
 
     def run(self, deadline: Deadline, *words: str, input: str = "", reads: bool = False) -> ProgramResult:
-        line = quote("pct", "exec", self.sid.partition(":")[2], "--", *words)
+        line = quote(*killed_after(deadline), *self._attached(*words))
         ssh = self._nodes[self.node].ssh
-        result = ssh.run(line, deadline=deadline, acts=not reads, input=input.encode())
+        return self._result(ssh.run(line, deadline=deadline, acts=not reads, input=input.encode()))
+
+    def _attached(self, *words: str) -> tuple[str, ...]:
+        return "lxc-attach", "-n", self.sid.partition(":")[2], "--keep-env", "--", *words
+
+    def _still_runs(self, words: tuple[str, ...], deadline: Deadline) -> bool:
+        line = quote("pgrep", "-f", f"^{' '.join(words)}$")
+        return self._nodes[self.node].ssh.run(line, deadline=deadline, reads=True).exit_status == 0
+
+    def _result(self, result: CommandResult) -> ProgramResult:
         out, err = result.stdout.decode(errors="replace"), result.stderr.decode(errors="replace")
-        if result.exit_status != 0 and ("not running" in err or "does not exist" in err):
-            raise AgentAway(f"node {self.node}: {err.strip()[:200]}")
+        if result.exit_status != 0 and _NO_INIT in err:
+            raise AgentAway(f"node {self.node}: {self.sid} is not running there")
         return ProgramResult(result.exit_status, out, err, result.asked_at, result.answered_at)
 
     def read(self, path: str, deadline: Deadline) -> bytes:

@@ -132,7 +132,9 @@ def read(
 def _state(answers: Answers, *, proxmox: bool) -> dict[str, str]:
     own = answers.of(_OWN).split()[0]
     conf = own[:12] if not proxmox else SAME if own == answers.of(_CLUSTERS).split()[0] else OTHER
-    running = {words[0] for words in _columns(answers.of(_UNITS)) if words[3:4] == [_RUNNING]}
+    # a timer, path or socket is "running" only while the unit that it started does (systemctl --state=help)
+    services = (words for words in _columns(answers.of(_UNITS)) if words[0].endswith(".service"))
+    running = {words[0] for words in services if words[3:4] == [_RUNNING]}
     enabled = {words[0] for words in _columns(answers.of(_UNIT_FILES)) if words[1:2] == [ENABLED]}
     mounted = mounts(answers.of(_MOUNTS))
     there = {mount.target: READ_ONLY if "ro" in mount.options else MOUNTED for mount in mounted}

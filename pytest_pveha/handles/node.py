@@ -64,7 +64,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Processes:
-    """The guests whose process runs on a node, with its age in seconds, and the kernel's boot id."""
+    """The guests whose process runs on a node, with the age of the oldest in seconds, and the kernel's boot id."""
 
     ages: dict[str, int]
     boot_id: str
@@ -148,9 +148,11 @@ def _processes(node: str, result: CommandResult) -> Processes:
             continue
         for kind, pattern in (("vm", _VM), ("ct", _CT)):
             if guest := pattern.match(process["args"]):
-                ages[f"{kind}:{guest['id']}"] = int(process["age"])
+                sid = f"{kind}:{guest['id']}"
+                # while a guest starts, its process forks children that have the same command line
+                ages[sid] = max(int(process["age"]), ages.get(sid, 0))
                 if _WAITS.search(process["args"]):
-                    waiting.add(f"{kind}:{guest['id']}")
+                    waiting.add(sid)
     return Processes(ages, _boot_id(node, booted), result.asked_at, result.answered_at, frozenset(waiting))
 
 

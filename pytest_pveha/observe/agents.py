@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError
-from pytest_pveha.handles.agent import AgentAway
+from pytest_pveha.handles.agent import AgentAway, Inside
 from pytest_pveha.observe.observer import READ, Observer
 
 EVERY: Final = 4
@@ -25,6 +25,8 @@ class AgentProbe:
     def __init__(self, observer: Observer, sid: str) -> None:
         self._observer = observer
         self._node = ""
+        self._inside: dict[str, Inside] = {}
+        """Node → the way into the guest there. It knows whether its last question is still open."""
         self.subject = sid
         self.name = f"agent:{sid}"
 
@@ -34,7 +36,9 @@ class AgentProbe:
         site, node = self._observer.site, ""
         try:
             node = self._node or site.cluster.guests(site.clock.deadline(READ))[self.subject].node
-            site.inside(self.subject, node).ping(site.clock.deadline(PATIENCE))
+            if node not in self._inside:
+                self._inside[node] = site.inside(self.subject, node)
+            self._inside[node].ping(site.clock.deadline(PATIENCE))
         except (AgentAway, SiteError, KeyError) as error:
             self._node = ""  # the guest may have moved
             if isinstance(error, AgentAway) or self._lost(node):

@@ -72,6 +72,8 @@ class Site:
         self._quorate = quorate
         self.cluster = SimpleNamespace(guests=self._guests, membership=self._membership)
         self.home = "n1"
+        self.moves_to = ""
+        """Where the guest is after the first question."""
 
     def _guests(self, deadline: float) -> dict[str, Any]:
         return {"vm:101": SimpleNamespace(node=self.home)}
@@ -82,10 +84,11 @@ class Site:
         return SimpleNamespace(online={"n1": not self._lost, "n2": True}, quorate=self._quorate)
 
     def inside(self, sid: str, node: str) -> Any:
-        self.asked.append(node)
-        return SimpleNamespace(ping=self._ping)
+        return SimpleNamespace(ping=lambda deadline: self._ping(node))
 
-    def _ping(self, deadline: float) -> None:
+    def _ping(self, node: str) -> None:
+        self.asked.append(node)
+        self.home = self.moves_to or self.home
         if (error := self._answers.pop(0)) is not None:
             raise error
 
@@ -149,15 +152,7 @@ def test_a_node_without_quorum_misses_everybody() -> None:
 def test_a_guest_that_moved_is_asked_where_it_is() -> None:
     """After an answer that was not good it is looked for anew."""
     site = Site(None, AgentAway("not running"), None)
-    site.clock.spawn("move", lambda: None)
-    first = site.inside
-
-    def moving(sid: str, node: str) -> Any:
-        if len(site.asked) == 1:
-            site.home = "n2"
-        return first(sid, node)
-
-    site.inside = moving  # type: ignore[method-assign]
+    site.moves_to = "n2"
     assert answers(site) == ["good", "bad", "good"]
     assert site.asked == ["n1", "n1", "n2"]
 

@@ -1,13 +1,14 @@
-"""A guest's process as its node sees it: kill, lxc-info.
+"""A guest's process as its node sees it: kill, lxc-info, lxc-attach.
 
-A container's monitor and its init are one process here. Format: lxc-info(1) with -p -H.
+A container's monitor and its init are one process here. Format: lxc-info(1) with -p -H; lxc-attach of LXC 5.0.2.
 """
 
 from __future__ import annotations
 
-from pytest_pveha.sim.servers.commands.registry import command
+from pytest_pveha.sim.servers.commands.registry import command, option
 from pytest_pveha.sim.servers.facts import Facts
 from pytest_pveha.sim.servers.shell import Invocation, Result
+from pytest_pveha.sim.world.files import Stalled
 from pytest_pveha.sim.world.model import Guest, GuestProcess
 
 _DEADLY = frozenset({"-9", "-KILL", "-SIGKILL"})
@@ -39,3 +40,20 @@ def _lxc_info(call: Invocation) -> Result:
         if guest.kind == "ct" and str(guest.vmid) == name:
             return Result(out=f"{process.pid}\n")
     return Result(1, err=f"{name} doesn't exist\n")
+
+
+@command("lxc-attach")
+def _lxc_attach(call: Invocation) -> Result:
+    """Run a program in a container that runs here. It needs no /etc/pve, and waits while the container is frozen."""
+    name, words = option(call.args, "-n"), call.args[call.args.index("--") + 1 :]
+    for guest, process in processes_here(call.facts):
+        if guest.kind == "ct" and str(guest.vmid) == name:
+            if guest.paused:
+                raise Stalled
+            return Result(*call.facts.world.canaries.run(guest, process, words, call.input))
+    where = f"lxc-attach: {name}: ../src/lxc/attach.c"
+    return Result(
+        1,
+        err=f"{where}: get_attach_context: 406 Connection refused - Failed to get init pid\n"
+        f"{where}: lxc_attach: 1470 Connection refused - Failed to get attach context\n",
+    )

@@ -26,6 +26,9 @@ _DAEMONS = {
     "sshd": "sshd: /usr/sbin/sshd -D [listener] 0 of 10-100 startups",
 }
 
+_CLONE = 1_000_000
+"""From the pid of a container's lxc-start to that of its clone, which no other process has."""
+
 
 def _stopped(facts: Facts) -> set[int]:
     """Return the pids of halted processes, which got SIGSTOP."""
@@ -51,6 +54,9 @@ def _processes(facts: Facts) -> list[tuple[int, float, str]]:
         if process is not None:
             age = (facts.world.timeline.now - process.started_at) / SECOND
             processes.append((process.pid, age, _guest_line(guest, process)))
+            if guest.kind == "ct" and age < guest.spec.boot_seconds and not process.answering:
+                # lxc-start clones itself to set the container up, and the clone has its command line until it runs init
+                processes.append((process.pid + _CLONE, min(age, 1.0), _guest_line(guest, process)))
     return sorted(processes)
 
 

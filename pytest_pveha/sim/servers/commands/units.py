@@ -167,7 +167,10 @@ def _shown(facts: Facts, name: str) -> Shown:
         return facts.unit(name)
     since = facts.now - (facts.world.timeline.now - unit.since) / SECOND if unit.since else 0.0
     enabled = "transient" if unit.transient else _enabled_word(facts, unit)
-    return Shown(unit.name.removesuffix(".service"), unit.file.description, unit.active, unit.sub, enabled, 0, since)
+    started = facts.world.systemd.find(facts.node, unit.file.starts) if unit.is_timer and unit.fired else None
+    # a timer is "running" while the service that it started is (systemctl --state=help)
+    sub = "running" if started is not None and unit.active == "active" and started.sub == "start" else unit.sub
+    return Shown(unit.name.removesuffix(".service"), unit.file.description, unit.active, sub, enabled, 0, since)
 
 
 def _enabled_word(facts: Facts, unit: Unit) -> str:
@@ -295,7 +298,8 @@ def _status(facts: Facts, names: list[str]) -> Result:
 def _unit_files(facts: Facts, _: list[str]) -> Result:
     names = sorted({*DESCRIPTIONS, *facts.node.units})
     units = [unit for unit in map(facts.unit, names) if unit.loaded]
-    return Result(out="".join(f"{unit.name}.service {unit.enabled} enabled\n" for unit in units))
+    units += [_shown(facts, unit.name) for unit in facts.world.systemd.units(facts.node) if unit.is_timer]
+    return Result(out="".join(f"{_full(unit.name)} {unit.enabled} enabled\n" for unit in units))
 
 
 def _list_units(facts: Facts, args: list[str]) -> Result:
