@@ -1,0 +1,76 @@
+"""Journals of runs on a real control plane get the results in expected.toml, which also says how to add one."""
+
+from __future__ import annotations
+
+import lzma
+import tomllib
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+import pytest
+
+from pytest_pveha.judge.records import gather
+from pytest_pveha.judge.verdict import judge
+from pytest_pveha.record.journal import read
+
+HERE = Path(__file__).parent
+EXPECTED = tomllib.loads((HERE / "expected.toml").read_text())
+TRUTHS = [(name, *truth) for name, run in EXPECTED.items() for truth in run.get("truth", ())]
+
+
+@dataclass(frozen=True)
+class Judged:
+    """A run's verdict, its tests by the end of their ids, and the faults that were injected and not healed."""
+
+    verdict: str
+    tests: dict[str, dict[str, Any]]
+    unhealed: list[str]
+
+
+@cache
+def judged(name: str) -> Judged:
+    with TemporaryDirectory() as folder:
+        path = Path(folder) / "journal.jsonl"
+        path.write_bytes(lzma.decompress((HERE / "journals" / f"{name}.jsonl.xz").read_bytes()))
+        lines = read(path)
+    verdict = judge(lines).to_json()
+    return Judged(
+        verdict["verdict"],
+        {test["id"].rpartition("::")[2]: test for test in verdict["tests"]},
+        [fault.fault for fault in gather(lines).faults if fault.before is not None and fault.healed != "yes"],
+    )
+
+
+def test_every_journal_has_its_expected_results() -> None:
+    assert {path.name for path in (HERE / "journals").iterdir()} == {f"{name}.jsonl.xz" for name in EXPECTED}
+    assert all(run.keys() <= {"verdict", "tests", "truth", "recorded"} for run in EXPECTED.values())
+
+
+@pytest.mark.parametrize("name", EXPECTED)
+def test_a_real_run_gets_its_verdicts(name: str) -> None:
+    run, expected = judged(name), EXPECTED[name]
+    shown = {
+        key: test
+        for key, test in run.tests.items()
+        if key in expected["tests"] or test["verdict"] in ("rejected", "inconclusive")
+    }
+    reasons = "\n".join(f"{key}: {test['reason']}" for key, test in shown.items())
+    assert {key: test["verdict"] for key, test in shown.items()} == expected["tests"], reasons
+    assert (run.verdict, run.unhealed) == (expected["verdict"], [])
+    for key, cause in expected.get("recorded", {}).items():
+        assert cause in run.tests[key]["reason"]
+
+
+@pytest.mark.parametrize(("name", "test", "measure", "subject", "truth"), TRUTHS, ids=str)
+def test_the_bounds_contain_the_true_time(
+    name: str, test: str, measure: str, subject: str, truth: float | list[float]
+) -> None:
+    """If the truth has bounds itself, a time within them must lie within ours."""
+    least, most = truth if isinstance(truth, list) else (truth, truth)
+    claims = judged(name).tests[test]["claims"]
+    (claim,) = (claim for claim in claims if (claim["measure"], claim["subject"]) == (measure, subject))
+    assert claim["low"] <= most
+    assert claim["high"] >= least
