@@ -142,7 +142,7 @@ def _boot_id(node: str, text: str) -> str:
 
 def _processes(node: str, result: CommandResult) -> Processes:
     booted, *rest = _lines(good(node, _PS, result).stdout)
-    ages, waiting = {}, set()
+    ages, waiting = dict[str, int](), set[str]()
     for line in rest:
         if (process := _PROCESS.match(line)) is None:
             continue
