@@ -108,7 +108,7 @@ def killed_after(deadline: Deadline, late: float = 1.0) -> tuple[str, ...]:
 
     By default the caller has given up by then, so it never takes the kill for the program's own result.
     """
-    return "timeout", "--signal=KILL", str(max(1, math.ceil(deadline.remaining() + late)))
+    return "timeout", "-s", "KILL", str(max(1, math.ceil(deadline.remaining() + late)))
 
 
 class Ssh:

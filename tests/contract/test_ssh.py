@@ -183,7 +183,7 @@ def as_asked(line: str) -> str:
     """The command as the client was asked to run it: it goes out under sh, behind a mark and its language."""
     script = shlex.split(line)[-1] if line.startswith("exec sh -c ") else line
     command = script.rpartition("export LC_ALL=C; ")[2]
-    return shlex.split(command)[-1] if command.startswith("exec timeout --signal=KILL ") else command
+    return shlex.split(command)[-1] if command.startswith("exec timeout -s KILL ") else command
 
 
 def public(key: asyncssh.SSHKey) -> str:

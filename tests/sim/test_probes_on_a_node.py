@@ -52,8 +52,8 @@ def test_a_container_is_asked_without_proxmoxs_tools() -> None:
     host = Host()
     host.ping()
     assert host.container.run(CLOCK.deadline(5), "true").status == 0
-    assert [line.split()[:4] for line in host.lines] == [
-        ["timeout", "--signal=KILL", seconds, "lxc-attach"] for seconds in ("3", "6")
+    assert [line.split()[:5] for line in host.lines] == [
+        ["timeout", "-s", "KILL", seconds, "lxc-attach"] for seconds in ("3", "6")
     ]
 
 

@@ -251,8 +251,8 @@ class Process:
 
     def _bounded(self, args: list[str], stdin: Stdin, env: Mapping[str, str], depth: int) -> Steps:
         """Run timeout(1): the command ends when its seconds are over."""
-        status = 128 + 9 if "--signal=KILL" in args[:1] else 124
-        args = [*dropwhile(lambda arg: arg.startswith("--"), args)]
+        killed = args[:2] == ["-s", "KILL"]
+        args = args[2:] if killed else [*dropwhile(lambda arg: arg.startswith("--"), args)]
         if args[1] not in self._commands and args[1] not in (*_SHELLS, "env", "sudo", "nice"):
             return Result(127, err=f"timeout: failed to run command ‘{args[1]}’: No such file or directory\n")
         left = float(args[0])
@@ -269,7 +269,7 @@ class Process:
                 given = yield None
             elif pause > left:
                 yield left
-                return Result(status)
+                return Result(128 + 9 if killed else 124)
             else:
                 left -= pause
                 yield pause
