@@ -21,6 +21,7 @@ from pytest_pveha.judge.intervals import Span, changes, spells_of
 from pytest_pveha.judge.measured import counted, seconds_down, seconds_up
 from pytest_pveha.judge.measures.slowness import FEW, judge_answer_slowdown
 from pytest_pveha.judge.measures.writes import judge_double_runs, judge_write_slowdown, judge_write_stall, surely_lost
+from pytest_pveha.judge.outages import timing_probes
 from pytest_pveha.judge.records import NEVER, PROCESSES, SECOND, Fault, Seen, TestFacts, mapping, real, strings, text
 
 SINCE: Final = 3
@@ -228,7 +229,8 @@ def late_recoveries(test: TestFacts) -> Iterator[Breach]:
         stopped = [
             (seen.low, seen.high) for seen in test.told(f"service/{sid}") if seen.new.partition("@")[0] in STOPPED
         ]
-        away = [outage for probe in test.probes(sid) for outage in silences(test, probe) if outage.end[1] > begin]
+        away = [outage for probe in timing_probes(test, sid) for outage in silences(test, probe)]
+        away = [outage for outage in away if outage.end[1] > begin]
         away = [outage for outage in away if outage.begin[0] and not touches(outage.possibly, stopped)]
         away = [outage for outage in away if sid not in claimed or outage.begin[0] > later]
         if not away:
