@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from enum import IntEnum
 
+from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.faults.network import Partition
-from pytest_pveha.history import plain
+from pytest_pveha.history import History, plain
 from pytest_pveha.suite_test import SuiteTest
 
 
@@ -127,7 +128,8 @@ def nights(
 def safer_failure(test: SuiteTest, verdicts: Sequence[tuple[SuiteTest, str]]) -> str | None:
     """Return why the test is too risky now: a test that takes less away was not accepted. None if it may run.
 
-    This applies from the loss of a node upwards. A test that is not proven doesn't count: it didn't run.
+    This applies from the loss of a node upwards. A test that is not proven doesn't count: it didn't run. Nor does a
+    restore whose copy is gone: failovers don't depend on backups.
 
     Args:
         verdicts: the run's earlier tests with their verdicts.
@@ -136,9 +138,31 @@ def safer_failure(test: SuiteTest, verdicts: Sequence[tuple[SuiteTest, str]]) ->
     if mine < Risk.NODE:
         return None
     for earlier, verdict in verdicts:
-        if Risk.NOTHING < risk(earlier) < mine and verdict in ("rejected", "invalid", "inconclusive", "dirty"):
+        unsafe = ("dirty",) if risk(earlier) is Risk.RESTORE else ("rejected", "invalid", "inconclusive", "dirty")
+        if Risk.NOTHING < risk(earlier) < mine and verdict in unsafe:
             return (
                 f"{earlier.id} was {verdict}, and {mine} is riskier than {risk(earlier)}; correct that first, or "
                 "accept the risk with a waiver"
             )
     return None
+
+
+def restore_unproven(test: SuiteTest, verdicts: Sequence[tuple[SuiteTest, str]], history: History) -> str | None:
+    """Return why the test may not take a node down on a site that requires a proven restore. None if it may run.
+
+    All restores of this run must be accepted. A run without any needs an earlier one that was.
+
+    Args:
+        verdicts: the run's earlier tests with their verdicts.
+    """
+    if risk(test) < Risk.NODE:
+        return None
+    tried = [(earlier, verdict) for earlier, verdict in verdicts if risk(earlier) is Risk.RESTORE]
+    for earlier, verdict in tried:
+        if verdict not in ("accepted", "not applicable", "waived"):
+            return f"{earlier.id} was {verdict}, and the site requires a proven restore (backup.restore.required)"
+    if "accepted" in (verdict for _, verdict in tried):
+        return None
+    if any(proof.cell.fault == GuestRestored.kind for proof in history.proofs):
+        return None
+    return "no run has proven a restore, which the site requires (backup.restore.required); run suites/backup first"

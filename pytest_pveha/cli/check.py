@@ -130,4 +130,4 @@ def warnings(site: Site) -> Iterator[str]:
             if device is not None and (lacks := device.unusable()):
                 yield f"nodes.{name}.{key}.driver: {lacks}"
     if site.model.backup is not None and site.model.backup.pbs is None and not site.simulated:
-        yield "backup.pbs: missing, so the backup server itself isn't checked; add it, with a read-only token"
+        yield "backup.pbs: missing, so the backup server itself isn't checked; if you have one, add a read-only token"

@@ -46,7 +46,7 @@ def rehearsal(written: Mapping[str, Any], simulator: Mapping[str, Any] | None) -
         "networks": {name: _network(name, network) for name, network in written.get("networks", {}).items()},
         "guests": {sid: _guest(guest) for sid, guest in written.get("guests", {}).items()},
         **{name: written[name] for name in _KEPT if name in written},
-        "backup": _without(written.get("backup", {}), "pbs"),
+        "backup": _backup(written.get("backup", {}), block),
         "consent": _without(written.get("consent", {}), "approval"),
         "evidence": _without(written.get("evidence", {}), "signing_key", "signer"),
         "simulator": block,
@@ -56,6 +56,14 @@ def rehearsal(written: Mapping[str, Any], simulator: Mapping[str, Any] | None) -
 
 def _without(block: Mapping[str, Any], *keys: str) -> dict[str, Any]:
     return {key: value for key, value in block.items() if key not in keys}
+
+
+def _backup(backup: Mapping[str, Any], simulator: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the block for the simulator's backup server, which needs a storage of its own."""
+    copy = _without(backup, "pbs")
+    if copy and copy["storage"] in {*simulator.get("storages", ()), copy.get("restore", {}).get("storage")}:
+        copy["storage"] += "-backups"
+    return copy
 
 
 def _links(written: Mapping[str, Any]) -> int:

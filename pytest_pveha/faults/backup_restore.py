@@ -14,9 +14,11 @@ from pytest_pveha.faults.objections.ourselves import AGENT_ASKED, AGENT_USED
 from pytest_pveha.faults.restore_allowed import not_restorable
 from pytest_pveha.faults.verbs import Faults, Run, verb
 from pytest_pveha.handles import restored_guests
-from pytest_pveha.handles.backups import Backup, Backups
+from pytest_pveha.handles.backups import Backup, Backups, Contents
 from pytest_pveha.handles.guest import Guest
-from pytest_pveha.handles.isolation import hazards, isolated
+from pytest_pveha.handles.isolation import hazards, isolated, kept_volumes, new_volumes
+from pytest_pveha.handles.restored_guests import UNUSED, TaskState
+from pytest_pveha.handles.storages import HOLDS_GUESTS
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.inventory.storage import Restore
 from pytest_pveha.observe.answer import Answer, no, yes
@@ -29,6 +31,10 @@ EARLIER = 5
 STEP = 2.0
 """Seconds between two steps of the undo."""
 STEPS = 25
+FREE = 120.0
+"""Seconds allowed for deleting a volume."""
+_DISK = re.compile(r"-disk-(?P<index>[0-9]+)(?:\.[a-z0-9]+)?$")
+"""A new disk gets the lowest free index of its guest on that storage (pve-storage, Plugin.pm, get_next_vm_diskname)."""
 
 STUB = frozenset({"memory", "lock", "digest"})
 """The only keys of a guest's configuration while a restore to it runs, or after one failed (qemu-server; seen)."""
@@ -44,15 +50,16 @@ class GuestRestored(Fault):
     """Restore a guest's newest backup to a free number of the inventory's range, with links down and our tag.
 
     Blast radius: the copy, and the storage's space and bandwidth. Undo: stop and destroy the copy. It must have our tag
-    or be what a failed restore left, and the task list must contain our restore.
+    or be what a failed restore left, and the task list must contain our restore. Only volumes that this restore
+    created are deleted.
     """
 
     kind = "guest-restored"
     family = "restore"
     danger = Danger.STORAGE
     undo = (
-        "on its node: qm unlock NUMBER; qm stop NUMBER; qm destroy NUMBER --purge 1 --destroy-unreferenced-disks 1 "
-        "(a container: pct)"
+        "on its node: qm unlock NUMBER; qm stop NUMBER; delete the lines unusedN from its configuration file with an "
+        "editor; qm destroy NUMBER (a container: pct)"
     )
     takes = 180.0
     hits = "sid"
@@ -71,6 +78,10 @@ class GuestRestored(Fault):
     settings: tuple[tuple[str, str], ...]
     """Settings that replace those of the backup: links down, no start at boot, our tag."""
     live: bool = False
+    disks: int = 0
+    """How many disks the restore creates. Their number owned no volume before, so they get its first names."""
+    unpacked: int = 0
+    """Bytes that they may take, if ``size`` is that of a compressed file."""
 
     @property
     def reach(self) -> Reach:
@@ -83,21 +94,23 @@ class GuestRestored(Fault):
             (f"/vms/{original}", "VM.Backup"),
             (f"/storage/{self.storage}", "Datastore.AllocateSpace"),
         }
-        restoring = Restoring(self.sid, self.copy, self.node, self.storage, self.volume, self.size, self.memory)
+        size = max(self.size, self.unpacked)
+        restoring = Restoring(self.sid, self.copy, self.node, self.storage, self.volume, size, self.memory)
         return Reach(frozenset(), costs_membership=False, restoring=restoring, act=Act(privileges=frozenset(needed)))
 
     def preflight(self, observer: Observer) -> None:
         clock = observer.site.clock
         try:
             settings = observer.site.copies.settings(self.copy, self.node, clock.deadline(READ))
+            volumes = self._volumes(observer)
         except SiteError as error:
             raise PreflightRefused(
                 f"whether {self.copy} is free cannot be told, so nothing was made: {error}"
             ) from error
-        if settings is not None or not observer.site.copies.free(_number(self.copy), clock.deadline(READ)):
+        if settings is not None or volumes or not observer.site.copies.free(_number(self.copy), clock.deadline(READ)):
             raise PreflightRefused(
-                f"another guest has just been created as {self.copy}, so nothing was restored; run the test again, "
-                f"and it takes another number"
+                f"another guest or volume has just been created as {self.copy}, so nothing was restored; run the test "
+                f"again, and it takes another number"
             )
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
@@ -140,9 +153,11 @@ class GuestRestored(Fault):
             if self.owns(settings, restored=bool(tasks)):
                 return no(f"{self.copy} is still there on {self.node}")
             return yes(f"what is {self.copy} on {self.node} is not ours")
-        left = site.backups.disks(self.storage, self.copy, self.node, deadline(READ)) if site.backups else {}
-        if left and tasks:
-            return no(f"{', '.join(sorted(left))} is still there; on {self.node}: pvesm free VOLUME")
+        there = self._volumes(observer)
+        if there and tasks and (left := self._ours(observer, tasks[0], there)):
+            return no(f"{', '.join(left)} is still there; if it is the copy's, on {self.node}: pvesm free VOLUME")
+        if there:
+            return yes(f"{self.copy} is gone; {', '.join(there)} stays, since nothing shows that we created it")
         return yes(f"{self.copy} and its disks are gone")
 
     def owns(self, settings: Mapping[str, str], *, restored: bool) -> bool:
@@ -155,7 +170,9 @@ class GuestRestored(Fault):
         site, deadline = observer.site, observer.site.clock.deadline
         settings = site.copies.settings(self.copy, self.node, deadline(READ))
         tasks = site.copies.restores(self.copy, self.node, self.since, deadline(READ), user=self.user)
-        if settings is None or not self.owns(settings, restored=bool(tasks)):
+        if settings is None:
+            return bool(tasks) and self._free_leftover(observer, tasks[0])
+        if not self.owns(settings, restored=bool(tasks)):
             return False
         running = next((task for task in tasks if task.running), None)
         if running is not None:
@@ -166,9 +183,52 @@ class GuestRestored(Fault):
             site.copies.stop(self.copy, self.node, deadline(READ))
         elif "lock" in settings:
             site.copies.unlock(self.copy, site.nodes[self.node], deadline(READ))
+        elif adopted := self._adopted(observer, tasks[0], settings):
+            site.copies.forget(self.copy, site.nodes[self.node], adopted, deadline(READ))
         else:
             site.copies.destroy(self.copy, self.node, deadline(READ))
         return True
+
+    def _adopted(self, observer: Observer, task: TaskState, settings: Mapping[str, str]) -> list[str]:
+        """Return the keys ``unusedN`` whose volumes the restore found under its number, and didn't create."""
+        unused = [key for key in sorted(settings) if re.fullmatch(UNUSED, key)]
+        if not unused:
+            return []
+        created = observer.site.copies.created(task.upid, self.node, observer.site.clock.deadline(READ))
+        return [key for key in unused if settings[key] not in created.volumes]
+
+    def _free_leftover(self, observer: Observer, task: TaskState) -> bool:
+        """Delete a volume that the restore created and that no configuration ever named. Return False if there is none.
+
+        The others went with the copy, so a volume under such a name may be somebody else's by now.
+        """
+        site, deadline = observer.site, observer.site.clock.deadline
+        if task.running or task.succeeded or not (there := self._volumes(observer)):
+            return False
+        if site.copies.created(task.upid, self.node, deadline(READ)).attached:
+            return False
+        if left := self._ours(observer, task, there):
+            site.copies.free_volume(left[0], site.nodes[self.node], deadline(FREE))
+        return bool(left)
+
+    def _volumes(self, observer: Observer) -> list[str]:
+        """Return the volumes with the copy's number on its storage."""
+        backups, deadline = observer.site.backups, observer.site.clock.deadline(READ)
+        return sorted(backups.disks(self.storage, self.copy, self.node, deadline)) if backups else []
+
+    def _ours(self, observer: Observer, task: TaskState, volumes: list[str]) -> list[str]:
+        """Return those of the volumes that the restore created: by its log, else by their names.
+
+        A restore that fails removes its volumes itself, unless its worker is killed. None is ours once another guest
+        has the number.
+        """
+        site, deadline = observer.site, observer.site.clock.deadline
+        if not site.copies.free(_number(self.copy), deadline(READ)):
+            return []
+        logged = site.copies.created(task.upid, self.node, deadline(READ)).volumes
+        if logged or not (task.killed or task.succeeded):
+            return [volume for volume in volumes if volume in logged]
+        return [volume for volume in volumes if (name := _DISK.search(volume)) and int(name["index"]) < self.disks]
 
 
 def _number(sid: str) -> int:
@@ -210,8 +270,7 @@ class Choice:
     node: str
     terms: Restore
     original: Original
-    settings: dict[str, str]
-    """The configuration in the backup."""
+    contents: Contents
 
     def copy(self, fault: GuestRestored) -> RestoredCopy:
         """Return the copy that the fault makes."""
@@ -231,34 +290,43 @@ def chosen(observer: Observer, guest: Guest) -> Choice:
     try:
         before = original(observer, guest)
         backup = _newest(observer, site.backups, guest, before.node)
-        node = terms.node or _roomiest(observer)
-        settings = _settings(observer, site.backups, backup, node)
-        used = {int(sid.partition(":")[2]) for sid in site.cluster.guests(deadline(READ))}
-        first, last = terms.ids
-        free = (number for number in range(first, last + 1) if number not in used)
-        number = next((candidate for candidate in free if site.copies.free(candidate, deadline(READ))), None)
+        node = (terms.node or _roomiest(observer)) if site.backups.shared(deadline(READ)) else before.node
+        contents = _contents(observer, site.backups, backup, node)
+        number = _vacant(observer, site.backups, terms, node)
     except SiteError as error:
         raise PreflightRefused(f"what would be restored cannot be told, so nothing was made: {error}") from error
     if number is None:
+        first, last = terms.ids
         raise PreflightRefused(f"no number from {first} to {last} is free; widen backup.restore.ids")
-    return Choice(guest, backup, f"{guest.sid.partition(':')[0]}:{number}", node, terms, before, settings)
+    return Choice(guest, backup, f"{guest.sid.partition(':')[0]}:{number}", node, terms, before, contents)
 
 
 def planned(observer: Observer, choice: Choice, tag: str, *, live: bool) -> GuestRestored:
     """Return the fault that makes the copy.
 
     Raises:
-        PreflightRefused: our token may not restore it, or a live restore would start it before it is isolated.
+        PreflightRefused: our token may not restore it, the copy would get a volume of the original, or a live restore
+            would start it before it is isolated.
     """
-    site = observer.site
-    if live and (devices := hazards(choice.settings)):
+    site, settings = observer.site, choice.contents.settings
+    if choice.copy_sid.startswith("vm:") and (kept := kept_volumes(settings, choice.contents.saved)):
+        raise PreflightRefused(
+            f"the backup of {choice.guest.sid} is not restored, because Proxmox VE would leave the original's volume "
+            f"in the copy: {'; '.join(kept)}. Correct or remove that drive, and back up again"
+        )
+    if live and choice.backup.is_file:
+        raise PreflightRefused(
+            f"{choice.backup.volume} is a vzdump file, which Proxmox VE can't restore live; remove backup.restore.live"
+        )
+    if live and (devices := hazards(settings)):
         raise PreflightRefused(
             f"the backup of {choice.guest.sid} has {', '.join(devices)}: a live restore would start it with them; "
             f"it is not made"
         )
     inside = AGENT_USED if choice.guest.canary or choice.terms.checksum_file else AGENT_ASKED
-    if why := not_restorable(site, choice.settings, choice.copy_sid, choice.terms.storage, inside):
+    if why := not_restorable(site, settings, choice.copy_sid, choice.terms.storage, inside):
         raise PreflightRefused(f"the backup of {choice.guest.sid} is not restored, which says nothing about it: {why}")
+    sizes = new_volumes(settings, choice.contents.saved)
     offset = site.nodes[choice.node].clock_offset(site.clock.deadline(READ))
     return GuestRestored(
         choice.guest.sid,
@@ -267,13 +335,53 @@ def planned(observer: Observer, choice: Choice, tag: str, *, live: bool) -> Gues
         choice.terms.storage,
         choice.backup.volume,
         choice.backup.size,
-        _memory(choice.settings),
+        _memory(settings),
         tag,
         site.copies.user,
         int(site.clock.now().utc / SECOND + offset.offset - offset.error) - EARLIER,
-        tuple(sorted(isolated(choice.settings, tag).items())),
+        tuple(sorted(isolated(settings, tag).items())),
         live,
+        len(sizes),
+        sum(sizes) if choice.backup.is_file else 0,
     )
+
+
+def _vacant(observer: Observer, backups: Backups, terms: Restore, node: str) -> int | None:
+    """Return the first number of the range that no guest, HA resource, replication job or volume has.
+
+    Only the storage for the copy must answer. Volumes that another one hides are safe too: the undo deletes none.
+    """
+    site, deadline = observer.site, observer.site.clock.deadline
+    sids = [*site.cluster.guests(deadline(READ)), *site.cluster.ha_rules(deadline(READ)).resources]
+    used = {_number(sid) for sid in sids} | {job.vmid for job in site.replication.jobs(deadline(READ)).values()}
+    elsewhere = [place for place in _places(observer, node) if place != (terms.storage, node)]
+
+    def owns_volume(sid: str) -> bool:
+        if backups.disks(terms.storage, sid, node, deadline(READ)):
+            return True
+        for storage, name in list(elsewhere):
+            try:
+                if backups.disks(storage, sid, name, deadline(READ)):
+                    return True
+            except SiteError as error:
+                elsewhere.remove((storage, name))
+                observer.write("note", {"text": f"the volumes of storage {storage} on {name} are unknown: {error}"})
+        return False
+
+    first, last = terms.ids
+    for number in range(first, last + 1):
+        if number not in used and site.copies.free(number, deadline(READ)) and not owns_volume(f"vm:{number}"):
+            return number
+    return None
+
+
+def _places(observer: Observer, first: str) -> Iterator[tuple[str, str]]:
+    """Yield each storage for disks with each node that has it; a shared one only once, if possible with ``first``."""
+    site = observer.site
+    nodes = sorted(site.nodes.names, key=lambda name: name != first)
+    for storage in site.storages.defined(site.clock.deadline(READ)).values():
+        having = [name for name in nodes if storage.on(name) and storage.content & HOLDS_GUESTS]
+        yield from ((storage.name, name) for name in (having[:1] if storage.shared else having))
 
 
 def _newest(observer: Observer, backups: Backups, guest: Guest, node: str) -> Backup:
@@ -294,11 +402,11 @@ def _newest(observer: Observer, backups: Backups, guest: Guest, node: str) -> Ba
     return backups_of_guest[0]
 
 
-def _settings(observer: Observer, backups: Backups, backup: Backup, node: str) -> dict[str, str]:
+def _contents(observer: Observer, backups: Backups, backup: Backup, node: str) -> Contents:
     """Return the configuration in the backup; empty without its key, which the interlock refuses later."""
     if backup.key and not backups.key_on(observer.site.nodes[node], observer.site.clock.deadline(READ)):
-        return {}
-    return backups.settings(backup, node, observer.site.clock.deadline(READ))
+        return Contents({})
+    return backups.contents(backup, node, observer.site.clock.deadline(READ))
 
 
 def _roomiest(observer: Observer) -> str:

@@ -1,8 +1,9 @@
 """Backups as PVE shows them, and the storages that they lie on and are restored to.
 
 Sources: the official REST schema (…/storage/{storage}/content and …/status, vzdump/extractconfig); volume ids of
-backups on a Proxmox Backup Server: pve-storage, PBSPlugin. PVE's lists leave out, without a word, what our token may
-not see (pve-storage 8.3.8 and 9.1.7: API2/Storage/Content.pm, Storage.pm's check_volume_access).
+backups on a Proxmox Backup Server: pve-storage, PBSPlugin; of vzdump files: Storage.pm's archive_info. PVE's lists
+leave out, without a word, what our token may not see (pve-storage 8.3.8 and 9.1.7: API2/Storage/Content.pm,
+Storage.pm's check_volume_access).
 """
 
 from __future__ import annotations
@@ -22,7 +23,15 @@ from pytest_pveha.wire.pve_api import PveApi, api_path
 KEYS = "/etc/pve/priv/storage"
 """PVE stores the keys of encrypted backups here, as ``STORAGE.enc``."""
 
-_VOLUME = re.compile(r"[^:\s/]+:backup/(?P<kind>vm|ct)/(?P<number>[0-9]{1,9})/\S+")
+_SNAPSHOT = re.compile(r"[^:\s/]+:backup/(?P<kind>vm|ct)/(?P<number>[0-9]{1,9})/\S+")
+_FILE = re.compile(r"[^:\s/]+:backup/vzdump-(?P<kind>qemu|lxc)-(?P<number>[0-9]{1,9})-[0-9_]{10}-[0-9_]{8}\.[a-z0-9.]+")
+"""A vzdump file under the name that it was given. Only that name tells when the backup was made."""
+_KINDS = {"vm": "vm", "qemu": "vm", "ct": "ct", "lxc": "ct"}
+_UNFINISHED = 1
+"""The size that PVE lists for a snapshot without a manifest: one that is being written, or was aborted (pve-storage
+9.1.7, PBSPlugin.pm, list_volumes)."""
+_SAVED = re.compile(r"#qmdump#map:(?P<key>[^:\s]+):.*")
+"""vzdump adds such a line for each drive of a VM that it saves (qemu-server 9.2.6, VZDump/QemuServer.pm, assemble)."""
 _SETTING = re.compile(r"(?P<key>[a-z0-9_.]+): ?(?P<value>.*)")
 
 
@@ -40,6 +49,21 @@ class Backup:
     key: str
     """The fingerprint of the encryption key, or ``1``; empty if the backup isn't encrypted."""
     protected: bool
+
+    @property
+    def is_file(self) -> bool:
+        """Whether it is a vzdump file. PVE verifies no such file, and restores none live."""
+        return _FILE.fullmatch(self.volume) is not None
+
+
+@dataclass(frozen=True, slots=True)
+class Contents:
+    """What a backup says about its guest."""
+
+    settings: dict[str, str]
+    """The guest's configuration, without its snapshots."""
+    saved: frozenset[str] = frozenset()
+    """The keys of a VM's drives whose data the backup has."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,13 +84,14 @@ class Backups:
         """The inventory's block ``backup``."""
 
     def every(self, node: str, deadline: Deadline) -> tuple[Backup, ...]:
-        """Return the backups of all guests that our token may see, as that node lists them, newest first.
+        """Return the finished backups of all guests that our token may see, as that node lists them, newest first.
 
         A guest without a backup here has none only if ``hidden`` doesn't list it.
         """
         path = api_path("nodes", node, "storage", self.block.storage, "content")
         rows = some_rows(self._api.get(path, deadline=deadline, content="backup").value, f"GET {path}")
-        backups = [_backup(row, match) for row in rows if (match := _VOLUME.fullmatch(row.word("volid")))]
+        named = ((row, _SNAPSHOT.fullmatch(row.word("volid")) or _FILE.fullmatch(row.word("volid"))) for row in rows)
+        backups = [_backup(row, match) for row, match in named if match and row.count("size") != _UNFINISHED]
         return tuple(sorted(backups, key=lambda backup: (-backup.taken, backup.volume)))
 
     def of(self, sid: str, node: str, deadline: Deadline) -> tuple[Backup, ...]:
@@ -95,6 +120,10 @@ class Backups:
 
     def settings(self, backup: Backup, node: str, deadline: Deadline) -> dict[str, str]:
         """Return the guest's configuration in the backup, without its snapshots."""
+        return self.contents(backup, node, deadline).settings
+
+    def contents(self, backup: Backup, node: str, deadline: Deadline) -> Contents:
+        """Return the guest's configuration in the backup, and which of its drives were saved."""
         path = api_path("nodes", node, "vzdump", "extractconfig")
         text = self._api.get(path, deadline=deadline, volume=backup.volume).value
         if not isinstance(text, str):
@@ -105,7 +134,7 @@ class Backups:
                 break
             if match := _SETTING.fullmatch(line):
                 settings[match["key"]] = match["value"]
-        return settings
+        return Contents(settings, frozenset(hint["key"] for hint in map(_SAVED.fullmatch, text.splitlines()) if hint))
 
     def key_on(self, node: Node, deadline: Deadline) -> bool:
         """Return whether that node has the key of encrypted backups (PBSPlugin in pve-storage), without reading it."""
@@ -125,6 +154,12 @@ class Backups:
         if len(matches) != 1:
             raise ProtocolError(f"GET {path}: no storage {self.block.storage!r} is listed; may our token see it?")
         return {key: str(value) for key, value in matches[0].values.items() if isinstance(value, str | int)}
+
+    def shared(self, deadline: Deadline) -> bool:
+        """Return whether all nodes see the same backups. Otherwise each node has those that it made."""
+        rows = some_rows(self._api.get("/storage", deadline=deadline).value, "GET /storage")
+        mine = [row for row in rows if row.values.get("storage") == self.block.storage]
+        return all(row.word("type") == "pbs" or row.truth("shared", False) for row in mine)
 
     def room(self, storage: str, node: str, deadline: Deadline) -> StorageUsage:
         """Return the size and use of that storage."""
@@ -173,7 +208,7 @@ def unseen(hidden: Mapping[str, frozenset[access.Right]]) -> str:
 def _backup(row: JsonObject, volume: re.Match[str]) -> Backup:
     return Backup(
         volume[0],
-        f"{volume['kind']}:{volume['number']}",
+        f"{_KINDS[volume['kind']]}:{volume['number']}",
         row.count("ctime"),
         row.count("size"),
         row.part("verification").word("state", ""),

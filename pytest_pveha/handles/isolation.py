@@ -6,7 +6,7 @@ Sources: qm.conf(5), pct.conf(5).
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
 _CARD = re.compile(r"net\d+")
 _MAC = r"(?:[0-9A-Fa-f]{2}:){5}[0-9A-Fa-f]{2}"
@@ -21,6 +21,12 @@ _OWN_SOCKET = "socket"
 """A serial port with this value is the guest's own socket on the node, named by its VM id."""
 _FOREIGN_MOUNT = re.compile(r"/")
 """A mount point that begins like this is a folder or a device of the host."""
+_DRIVE = re.compile(r"(?:scsi|virtio|sata|ide|efidisk|tpmstate|mp)\d+|rootfs")
+_OWNER = re.compile(r"[^:/]+:(?:.*/)?(?:vm|base|subvol|basevol)-(?P<number>\d+)-[^/]+")
+"""A volume's own name has its owner's number. A linked clone's id has its base first (pve-storage, parse_volname)."""
+_CLOUD_INIT = re.compile(r".*[:/](?:vm-\d+-)?cloudinit(?:\.\w+)?")
+_SIZE = re.compile(r"(?P<number>\d+(?:\.\d+)?)(?P<unit>[KMGT]?)")
+_OFF = ("0", "no", "off", "false")
 
 
 def isolated(settings: Mapping[str, str], tag: str) -> dict[str, str]:
@@ -55,6 +61,56 @@ def hazards(settings: Mapping[str, str]) -> list[str]:
         if HAZARDS.fullmatch(key) or mount:
             keys.append(key)
     return keys
+
+
+def foreign_volumes(settings: Mapping[str, str], sid: str) -> dict[str, str]:
+    """Return key and volume of each of that guest's drives whose volume isn't named after it."""
+    return {
+        key: volume
+        for key, (volume, _) in _drives(settings).items()
+        if (owner := _OWNER.fullmatch(volume)) is None or owner["number"] != sid.partition(":")[2]
+    }
+
+
+def kept_volumes(settings: Mapping[str, str], saved: Collection[str]) -> list[str]:
+    """Say which drives of a VM's backup would still name the original's volumes after a restore, and why.
+
+    PVE passes over a drive's line that has a blank. Of the others it leaves out those with ``backup=0``, and gives new
+    volumes to those that were saved and to cloud-init drives (qemu-server 8.4.10 and 9.2.6, QemuServer.pm,
+    restore_update_config_line).
+
+    Args:
+        saved: the keys of the drives whose data the backup has.
+    """
+    kept = []
+    for key, (volume, options) in _drives(settings).items():
+        if len(settings[key].split()) > 1:
+            kept.append(f"{key} ({volume}) has a blank in its options")
+        elif key not in saved and options.get("backup") not in _OFF and not _CLOUD_INIT.fullmatch(volume):
+            kept.append(f"{key} ({volume}) isn't in the backup")
+    return kept
+
+
+def new_volumes(settings: Mapping[str, str], saved: Collection[str]) -> list[int]:
+    """Return the size in bytes of each disk that a restore creates; 0 where the configuration has none.
+
+    A container gets a new volume for every mount point, saved or not (pve-container 6.1.10, API2/LXC.pm).
+    """
+    drives = (options for key, (_, options) in _drives(settings).items() if key in saved or "rootfs" in settings)
+    sizes = (_SIZE.fullmatch(options.get("size", "")) for options in drives)
+    return [int(float(size["number"]) * 1024 ** " KMGT".index(size["unit"] or " ")) if size else 0 for size in sizes]
+
+
+def _drives(settings: Mapping[str, str]) -> dict[str, tuple[str, dict[str, str]]]:
+    """Return volume and options of each drive, without CDs that belong to no guest: those are only read."""
+    drives = {}
+    for key in sorted(filter(_DRIVE.fullmatch, settings)):
+        parts = settings[key].split(",")
+        options = dict(part.partition("=")[::2] for part in parts if "=" in part)
+        volume = options.get("file") or options.get("volume") or next((part for part in parts if "=" not in part), "")
+        if options.get("media") != "cdrom" or (_OWNER.fullmatch(volume) and ":iso/" not in volume):
+            drives[key] = volume, options
+    return drives
 
 
 def open_links(settings: Mapping[str, str]) -> list[str]:

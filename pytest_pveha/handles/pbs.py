@@ -90,7 +90,7 @@ class Pbs:
         """Return the backups of that guest, or of all guests in the namespace, newest first.
 
         Without Datastore.Audit the server lists only our token's own. Backups of hosts, and manual ones with a name
-        instead of a number, are left out, as in PVE (PBSPlugin.pm).
+        instead of a number, are left out, as in PVE (PBSPlugin.pm). So are unfinished ones, which have no size.
         """
         path, params = self._path("snapshots"), {"ns": self.namespace} if self.namespace else {}
         if sid is not None:
@@ -103,7 +103,7 @@ class Pbs:
                 where = f"datastore {self.datastore} has no namespace {self.namespace!r}; correct backup.pbs.namespace"
                 raise ProtocolError(f"{where} ({error})", status=error.status) from None
             raise
-        rows = some_rows(reply, f"GET {path}")
+        rows = [row for row in some_rows(reply, f"GET {path}") if row.values.get("size") is not None]
         snapshots = [_snapshot(row) for row in rows if row.word("backup-type") in _KINDS and _is_number(row)]
         return tuple(sorted(snapshots, key=lambda snapshot: (-snapshot.taken, snapshot.sid)))
 
@@ -125,7 +125,7 @@ def _snapshot(row: JsonObject) -> Snapshot:
         owner=row.word("owner", ""),
         verification=verification.word("state", ""),
         verified=int(start["start"], 16) if start else None,
-        size=row.count("size", 0),
+        size=row.count("size"),
         protected=row.truth("protected", False),
         key=row.word("fingerprint", ""),
         files=tuple(file.word("filename") for file in row.rows("files")),

@@ -5,11 +5,16 @@ Sources: the official REST schema of 8.4 and 9 (POST …/qemu and …/lxc, …/c
 A task's id names its user: ``UPID:NODE:PID:PSTART:START:TYPE:ID:USER@REALM!TOKEN:`` (pve-common 9.2.1, PVE/UPID.pm).
 Lists have the token in ``user`` while the task runs, and in ``tokenid`` afterwards; ``userfilter`` reads ``user``
 (pve-manager 8.4.21 and 9.2.11, PVE/API2/Tasks.pm).
+
+Destroying a guest frees the volumes that its configuration names and that have its number (qemu-server 9.2.6,
+destroy_vm; pve-container 6.1.10, destroy_lxc_container). A VM's restore ends with a rescan, which adds every other
+volume with that number as ``unusedN``, whoever created it. So these entries are removed before the copy is destroyed.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import re
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Any
@@ -25,6 +30,14 @@ from pytest_pveha.wire.pve_api import PveApi, api_path
 _ABSENT = "does not exist"
 LINES = 2000
 """Lines of a task's log to read at once."""
+UNUSED = "unused[0-9]+"
+"""The keys of detached volumes, for Python and for ``sed -E``."""
+_CREATED = re.compile(r"new volume ID is '(?P<volume>[^']+)'")
+_REMOVED = re.compile(r"temporary volume '(?P<volume>[^']+)' success?fully? removed")
+_RESCAN = "rescan volumes..."
+"""Lines in the log of a VM's restore (qemu-server 9.2.6, QemuServer.pm)."""
+_KILLED = ("unexpected status", "unable to get last line", "unable to open file")
+"""How a task ends whose worker couldn't clean up, as after a reset of its node (pve-common 9.2.1, PVE/UPID.pm)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +53,25 @@ class TaskState:
     @property
     def running(self) -> bool:
         return not self.ended
+
+    @property
+    def succeeded(self) -> bool:
+        return self.ended == "OK" or self.ended.startswith("WARNINGS")
+
+    @property
+    def killed(self) -> bool:
+        """Whether its worker died without cleaning up."""
+        return self.ended.startswith(_KILLED)
+
+
+@dataclass(frozen=True, slots=True)
+class Created:
+    """What the log of a VM's restore says about its volumes. A container's log names none."""
+
+    volumes: frozenset[str]
+    """Those that it created and didn't remove again."""
+    attached: bool
+    """Whether it wrote the configuration that names them, so that they go with the guest."""
 
 
 class RestoredGuests:
@@ -98,6 +130,12 @@ class RestoredGuests:
         rows = some_rows(self._api.get(path, deadline=deadline, limit=LINES).value, f"GET {path}")
         return tuple(row.word("t", "") for row in rows)
 
+    def created(self, upid: str, node: str, deadline: Deadline) -> Created:
+        """Return the volumes that this restore created, by its log. A reset of the node may have lost the log."""
+        log = self.log(upid, node, deadline)
+        new, gone = ({named["volume"] for named in map(line.match, log) if named} for line in (_CREATED, _REMOVED))
+        return Created(frozenset(new - gone), _RESCAN in log)
+
     # --- acting ------------------------------------------------------------------------------------------------------
 
     def restore(
@@ -107,8 +145,10 @@ class RestoredGuests:
         """Start a restore to that number; return the task. Without ``force``, so it can't overwrite a guest."""
         number, vm = sid.partition(":")[2], sid.startswith("vm:")
         path = api_path("nodes", node, "qemu" if vm else "lxc")
-        params: dict[str, Any] = {"vmid": number, "storage": storage, "unique": True, "start": live, **settings}
-        params |= {"archive": backup.volume} if vm else {"ostemplate": backup.volume, "restore": True}
+        params: dict[str, Any] = {"vmid": number, "storage": storage, "start": live, **settings}
+        # with ``unique``, a container gets the backup's NICs instead of ours, links up (pve-container 6.1.10,
+        # LXC/Create.pm, sanitize_and_merge_config); ours have no MAC address, so they get new ones anyway
+        params |= {"archive": backup.volume, "unique": True} if vm else {"ostemplate": backup.volume, "restore": True}
         params |= {"live-restore": True} if live else {}
         return _upid(self._api.post(path, deadline=deadline, **params).value, f"POST {path}")
 
@@ -131,11 +171,20 @@ class RestoredGuests:
         self._api.delete(api_path("nodes", node, "tasks", upid), deadline=deadline)
 
     def destroy(self, sid: str, node: str, deadline: Deadline) -> str:
-        """Destroy the guest with every volume that has its number; return the task."""
+        """Destroy the guest and those of its own volumes that its configuration names; return the task.
+
+        Without ``purge``, which rewrites the cluster's backup jobs.
+        """
         path = _path(sid, node)
-        whole: dict[str, Any] = {"purge": True, "destroy-unreferenced-disks": True}
-        reply = self._api.delete(path, deadline=deadline, **whole)
-        return _upid(reply.value, f"DELETE {path}")
+        return _upid(self._api.delete(path, deadline=deadline).value, f"DELETE {path}")
+
+    def forget(self, sid: str, node: Node, keys: Iterable[str], deadline: Deadline) -> None:
+        """Remove these ``unusedN`` from the configuration's file. PVE's own tools would free their volumes."""
+        node.act(deadline, *_forgetting("|".join(keys), config_file(sid, node.name)))
+
+    def free_volume(self, volume: str, node: Node, deadline: Deadline) -> None:
+        """Delete the volume, on its node, because our token may not."""
+        node.act(deadline, "pvesm", "free", volume)
 
     def unlock(self, sid: str, node: Node, deadline: Deadline) -> None:
         """Remove the guest's lock, on its node, because only root may do that."""
@@ -146,7 +195,7 @@ def dead_man(sid: str, node: str, tag: str, user: str, since: int) -> tuple[Shel
     """Return the shell lines by which the node destroys the copy itself if no run does.
 
     They act only if our restore's task is listed, and the guest is either a stub locked by a restore or a copy with our
-    tag. While a restore runs, PVE's own lock blocks them.
+    tag. While a restore runs, PVE's own lock blocks them. Volumes that a killed restore left stay for ``pveha heal``.
     """
     number, tool = sid.partition(":")[2], _tool(sid)
     conf = config_file(sid, node)
@@ -155,7 +204,7 @@ def dead_man(sid: str, node: str, tag: str, user: str, since: int) -> tuple[Shel
         "--since", str(since), "--output-format", "json",
     )  # fmt: skip
     ours = piped(listed, quote("grep", "-qF", _end_of_upid(sid, user)))
-    gone = (quote(tool, "destroy", number, "--purge", "1", "--destroy-unreferenced-disks", "1"),)
+    gone = (quote(*_forgetting(UNUSED, conf)), quote(tool, "destroy", number))
     stop = whatever_comes(quote(tool, "stop", number))
     locked, tagged = (quote("grep", "-qs", text, conf) for text in ("^lock: create", f"^tags:.*{tag}"))
     return (
@@ -169,6 +218,11 @@ def config_file(sid: str, node: str) -> str:
     """Return the path of that guest's configuration, which is the same on every node."""
     folder = "qemu-server" if sid.startswith("vm:") else "lxc"
     return f"/etc/pve/nodes/{node}/{folder}/{sid.partition(':')[2]}.conf"
+
+
+def _forgetting(keys: str, conf: str) -> tuple[str, ...]:
+    """Return the command that deletes from that file the lines whose keys match."""
+    return "sed", "-i", "-E", f"/^({keys}):/d", conf
 
 
 def _restore(sid: str) -> str:

@@ -63,7 +63,7 @@ class Restore(Block):
     """How restore tests are made."""
 
     ids: tuple[Annotated[int, Field(ge=100)], Annotated[int, Field(ge=100)]]
-    """Guest numbers for restored copies. A free one is used and released again."""
+    """Guest numbers for restored copies. One that has no guest and no volume is used, and released again."""
     storage: StorageId
     """Where the copies' disks go."""
     node: NodeName | None = None
@@ -71,14 +71,16 @@ class Restore(Block):
     live: bool = False
     """Also test live restores of VMs."""
     checksum_file: Label | None = None
-    """A file that must be the same in the guest and in its copy."""
+    """A file that must be the same in the guest and in its copy. Without it, the content is *not proven*."""
+    required: bool = False
+    """Take no node down unless restores are proven."""
 
 
 class Backup(Block):
     """Backups of the guests."""
 
     storage: StorageId
-    """The Proxmox VE storage of type `pbs`."""
+    """The Proxmox VE storage with the backups: of type `pbs`, or one with vzdump files."""
     tiers: tuple[Slug, ...] = ()
     """Tiers that need backups. Default: all."""
     max_age: PositiveDuration = 93600.0

@@ -12,7 +12,7 @@ from pytest_pveha.handles import guest_process
 from pytest_pveha.handles.agent import AgentAway
 from pytest_pveha.handles.backups import Backup
 from pytest_pveha.handles.guest import Guest
-from pytest_pveha.handles.isolation import addresses, hazards, open_links
+from pytest_pveha.handles.isolation import addresses, foreign_volumes, hazards, open_links
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition
 from pytest_pveha.observe.observer import READ, Observer
@@ -95,7 +95,7 @@ def restored(copy: RestoredCopy) -> Condition:
         if not tasks:
             return no(f"no restore to {copy.sid} is there on {copy.node}")
         last = tasks[0]
-        if last.ended == "OK" or last.ended.startswith("WARNINGS"):
+        if last.succeeded:
             return yes(f"the restore to {copy.sid} ended {last.ended}")
         log = site.copies.log(last.upid, copy.node, deadline(READ))
         progress = next((line for line in reversed(log) if line and not line.startswith("TASK ERROR")), "")
@@ -178,6 +178,7 @@ def reaches(observer: Observer, copy: RestoredCopy, settings: Mapping[str, str])
     theirs = site.copies.settings(copy.of.sid, copy.original.node, deadline(READ)) or {}
     reasons = [f"{card} is up" for card in open_links(settings)]
     reasons += [f"{key} is set" for key in hazards(settings)]
+    reasons += [f"{key} ({volume}) isn't its own volume" for key, volume in _foreign(observer, copy, settings).items()]
     reasons += [f"it starts at boot ({settings['onboot']})"] if settings.get("onboot", "0") != "0" else []
     reasons += [f"the address {mac} is the original's" for mac in sorted(addresses(settings) & addresses(theirs))]
     if copy.tag not in re.split(r"[;, ]", settings.get("tags", "")):
@@ -187,6 +188,18 @@ def reaches(observer: Observer, copy: RestoredCopy, settings: Mapping[str, str])
     if copy.sid in site.cluster.ha_rules(deadline(READ)).resources:
         reasons.append("HA manages it")
     return reasons
+
+
+def _foreign(observer: Observer, copy: RestoredCopy, settings: Mapping[str, str]) -> dict[str, str]:
+    """Return key and volume of the drives that don't belong to the copy.
+
+    Some storage plugins name volumes in their own way, so the storage has the last word.
+    """
+    site, drives = observer.site, foreign_volumes(settings, copy.sid)
+    if not drives or site.backups is None or (terms := site.backups.block.restore) is None:
+        return drives
+    own = site.backups.disks(terms.storage, copy.sid, copy.node, site.clock.deadline(READ))
+    return {key: volume for key, volume in drives.items() if volume not in own}
 
 
 def settings_of(observer: Observer, copy: RestoredCopy) -> dict[str, str]:

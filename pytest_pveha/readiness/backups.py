@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from ipaddress import ip_address
+from itertools import chain
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.backups import Backup, Backups, unseen
@@ -15,6 +16,7 @@ from pytest_pveha.readiness.check import Check, check
 
 HOUR = 3600.0
 _RESOLVED = 10.0
+NOT_VERIFIED = "Proxmox VE doesn't verify vzdump files, so only a restore shows that one can be read"
 
 
 def protected(observer: Observer) -> list[Guest]:
@@ -66,7 +68,12 @@ def _whole(observer: Observer) -> Answer:
     return yes(f"every disk of {len(protected(observer))} guests is included in their backups")
 
 
-@check("backups-verified", "Every protected guest's newest backup was verified", "make a verify job", about="backups")
+@check(
+    "backups-verified",
+    "Every protected guest's newest backup on a backup server was verified",
+    "make a verify job",
+    about="backups",
+)
 def _verified(observer: Observer) -> Answer:
     backups, newest = _newest(observer)
     mine = [newest[guest.sid] for guest in protected(observer) if guest.sid in newest]
@@ -74,7 +81,7 @@ def _verified(observer: Observer) -> Answer:
         f"the newest backup of {backup.sid} "
         + (f"{backup.verification} its verification" if backup.verification else "was never verified")
         for backup in mine
-        if backup.verification != "ok"
+        if backup.verification != "ok" and not backup.is_file
     ]
     if wrong:
         return no("; ".join(wrong))
@@ -82,6 +89,8 @@ def _verified(observer: Observer) -> Answer:
         return cant_tell(hidden)
     if not mine:
         return cant_tell("there is no backup of a protected guest")
+    if all(backup.is_file for backup in mine):
+        return yes(f"none is on a backup server: {NOT_VERIFIED}")
     return yes(f"the newest backups of {len(mine)} guests were verified")
 
 
@@ -122,7 +131,10 @@ def outside(observer: Observer) -> Answer:
     """Identify the backup server by the MAC address that the nodes see for it on the network."""
     site, deadline = observer.site, observer.site.clock.deadline
     assert site.backups is not None
-    server = site.backups.storage(deadline(READ)).get("server", "")
+    storage = site.backups.storage(deadline(READ))
+    if not (server := storage.get("server", "")):
+        where = f"storage {site.backups.block.storage} (type {storage.get('type', 'unknown')})"
+        return yes(f"{where} has no server; whether its files would outlive the cluster wasn't checked")
     guests = site.cluster.guests(deadline(READ))
     named = sorted(sid for sid, row in guests.items() if row.name and row.name == server.partition(".")[0])
     online = site.cluster.membership(deadline(READ)).online
@@ -143,8 +155,7 @@ def outside(observer: Observer) -> Answer:
     if pbs is not None and pbs.confirmed_outside:
         return yes(f"confirmed by {pbs.confirmed_outside}")
     return cant_tell(
-        f"no node has {server or 'the backup server'} as a neighbour, so we can't identify it; "
-        f"find out, then set backup.pbs.confirmed_outside"
+        f"no node has {server} as a neighbour, so we can't identify it; find out, then set backup.pbs.confirmed_outside"
     )
 
 
@@ -183,7 +194,12 @@ def _hidden(observer: Observer, backups: Backups, newest: Mapping[str, Backup]) 
 
 
 def _every(observer: Observer, backups: Backups) -> Iterable[Backup]:
-    """Return the list of the first node that answers."""
+    """Return the list of the first node that answers; if each node has its own backups, those of all, newest first."""
+    site = observer.site
+    if not backups.shared(site.clock.deadline(READ)):
+        storage = site.storages.defined(site.clock.deadline(READ))[backups.block.storage]
+        lists = [backups.every(node, site.clock.deadline(READ)) for node in site.nodes.names if storage.on(node)]
+        return sorted(chain(*lists), key=lambda backup: -backup.taken)
     trouble: SiteError | None = None
     for node in observer.site.nodes.names:
         try:
@@ -236,6 +252,8 @@ def verified(guest: Guest) -> Check:
         if guest.sid not in newest:
             hidden = backups.hidden([guest.sid], observer.site.clock.deadline(READ))
             return cant_tell(unseen(hidden)) if hidden else no(f"there is no backup of {guest.sid}")
+        if newest[guest.sid].is_file:
+            return Answer("not_there", NOT_VERIFIED)
         word = newest[guest.sid].verification
         state = f"{newest[guest.sid].volume}: {word or 'never verified'}"
         return yes(state) if word == "ok" else no(state)

@@ -23,7 +23,7 @@ def apart(copy: RestoredCopy) -> Check:
         return (
             no("; ".join(trouble))
             if trouble
-            else yes(f"{copy.sid} has no link, and no device or address of another guest")
+            else yes(f"{copy.sid} has no link, and no volume, device or address of another guest")
         )
 
     return Check("copy-apart", "The copy is isolated", "look at its configuration", ask)
@@ -53,7 +53,7 @@ def same_content(copy: RestoredCopy) -> Check:
 
     def ask(observer: Observer) -> Answer:
         if not copy.file:
-            return cant_tell("the inventory names no file to compare; set backup.restore.checksum_file")
+            return Answer("not_there", "the inventory names no file to compare; set backup.restore.checksum_file")
         here = _checksum(observer, copy.of.sid, copy.original.node, copy.file)
         there = _checksum(observer, copy.sid, copy.node, copy.file)
         if here != there:

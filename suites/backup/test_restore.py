@@ -11,8 +11,10 @@ from pytest_pveha.observe.copies import answers_inside, restored, runs, unlocked
 from pytest_pveha.readiness.backups import verified
 from pytest_pveha.readiness.copies import apart, same_content, untouched
 
+BLAST = "no guest goes down; writing a copy at full speed may slow the guests on its storage"
 
-@pytest.mark.destructive(blast="nothing: a copy beside the guest", expected="3 min", breaks=("guest-restored",))
+
+@pytest.mark.destructive(blast=BLAST, expected="3 min", breaks=("guest-restored",))
 @pytest.mark.needs(restore=True)
 def test_restored_beside_itself(protected, faults, run, objectives):
     """A guest's newest backup is recent enough, and restoring it yields the same guest within the restore RTO."""
@@ -32,7 +34,7 @@ def test_restored_beside_itself(protected, faults, run, objectives):
     run.claim(backup_age([protected]), at_most=objectives.restore_rpo)
 
 
-@pytest.mark.destructive(blast="nothing: a copy beside the guest", expected="3 min", breaks=("guest-restored",))
+@pytest.mark.destructive(blast=BLAST, expected="3 min", breaks=("guest-restored",))
 @pytest.mark.needs(live_restore=True)
 def test_live_restored_beside_itself(protected, guests, faults, run, objectives):
     """A live restore yields the same VM, running before its disk is complete, and then completes the disk."""
