@@ -20,6 +20,8 @@ class SimulatedBackup(Block):
     """Its datastore."""
     namespace: Label | None = None
     """The namespace of the cluster's backups. Default: the root namespace."""
+    files: bool = False
+    """The backups are vzdump files in a shared folder instead."""
     encrypted: bool = False
     """The backups are encrypted, and the cluster has the key."""
     age: PositiveDuration = 6 * 3600.0
@@ -44,6 +46,7 @@ def backup_spec(inventory: Inventory, play: SimulatedBackup) -> dict[str, Any] |
         "storage": inventory.backup.storage,
         "datastore": play.datastore,
         "namespace": play.namespace or "",
+        "files": play.files,
         "encrypted": play.encrypted,
         "age_hours": play.age / 3600,
         "speed_mib": play.speed / 2**20,

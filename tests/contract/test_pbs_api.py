@@ -81,7 +81,7 @@ def test_version_4_is_read_like_version_3(site: Site) -> None:
 
 def test_what_has_a_name_and_no_number_is_no_guests(site: Site) -> None:
     """Such a backup was made by hand with the server's own client, and keeps nobody from reading the others."""
-    rows = [{"backup-type": "ct", "backup-id": name, "backup-time": 1767319200} for name in ("fileserver", "102")]
+    rows = [{"backup-type": "ct", "backup-id": name, "backup-time": 1, "size": 9} for name in ("fileserver", "102")]
     api, _ = client(site, reply("200 OK", {"data": rows}))
     assert [one.sid for one in Pbs(api, "pbs", "main", "").snapshots(CLOCK.deadline(10))] == ["ct:102"]
 
@@ -226,6 +226,12 @@ def test_the_simulated_server_refuses(tmp_path: Path, how: dict[str, str], said:
     made.server.port.close()
 
 
+def test_an_unfinished_snapshot_is_left_out(played: Played) -> None:
+    """It has no size yet."""
+    played.gate.world.pbs.snapshots[0].finished = False
+    assert len(played.pbs.snapshots(CLOCK.deadline(10), "vm:101")) == 2
+
+
 def test_a_token_without_rights_is_refused(played: Played) -> None:
     """403, with the privileges that one of would suffice, and the path."""
     from pytest_pveha.sim.world.pbs import Pbs as World
@@ -252,7 +258,7 @@ def test_without_the_right_to_audit_only_own_backups_are_listed(played: Played) 
 def test_a_verification_tells_its_moment_after_a_long_uptime_too(site: Site, start: str) -> None:
     """After 497 days the start of the server's process has nine digits."""
     upid = f"UPID:pbs:00000A10:{start}:00000012:69572D40:verificationjob:main:root@pam:"
-    row = {"backup-type": "vm", "backup-id": "101", "backup-time": 1767319200}
+    row = {"backup-type": "vm", "backup-id": "101", "backup-time": 1767319200, "size": 9}
     api, _ = client(site, reply("200 OK", {"data": [{**row, "verification": {"state": "ok", "upid": upid}}]}))
     (found,) = Pbs(api, "pbs", "main", "").snapshots(CLOCK.deadline(10))
     assert (found.verification, found.verified) == ("ok", 0x69572D40)

@@ -490,6 +490,10 @@ ELSEWHERE = {
     "network.py:everybody": f"{NESTED}::test_what_lies_between_all_nodes_is_not_cut_while_one_is_silent",
     "ceph.py: Ceph knows no ": "tests/unit/test_fault_ceph.py::test_an_osd_that_nobody_knows_is_not_broken",
     "backup_restore.py:preflight": "tests/unit/test_fault_backup_restore.py::test_a_number_that_is_taken_is_refused",
+    "backup_restore.py: would leave the original's volume": "tests/sim/test_restored_copies.py"
+    "::test_a_backup_whose_copy_would_keep_a_volume_is_refused",
+    "backup_restore.py: can't restore live": "tests/sim/test_restored_copies.py"
+    "::test_a_vzdump_file_is_not_restored_live",
     "copies.py: which says nothing about the backup": "tests/unit/test_observe_copies.py"
     "::test_a_restore_that_our_token_may_not_make_says_nothing_of_the_backup",
     "interlock.py: the interlock refuses to": f"{BROKEN}::test_a_site_that_would_not_survive_is_not_broken",

@@ -13,7 +13,6 @@ from tests.sim.ha_kit import Site, guest
 
 OPTIONS = {
     "storage": "local-lvm",
-    "unique": "1",
     "net0": "virtio,bridge=vmbr0,link_down=1",
     "onboot": "0",
     "tags": "pveha-1",
@@ -38,6 +37,8 @@ def restore(site: Site, vmid: int = 101, **more: str) -> Task:
     options = {**OPTIONS, "archive": archive, **more}
     if newest.kind == "ct":
         options["net0"] = "name=eth0,bridge=vmbr0,link_down=1"
+    else:
+        options["unique"] = "1"
     upid = world.restores.begin(world.nodes["pve2"], newest.kind, 9000, archive, options, "pveha@pve!run")
     return next(task for task in world.nodes["pve2"].tasks if task.upid == upid)
 
@@ -115,7 +116,7 @@ def test_a_killed_restore_leaves_its_lock() -> None:
         world.restores.destroy(copy, "u")
     world.restores.kill(task)
     site.play(60)
-    assert task.exitstatus == "interrupted by signal"
+    assert task.exitstatus == "unexpected status"
     with pytest.raises(Refused, match=r"VM is locked \(create\)"):
         world.restores.destroy(copy, "u")
     world.restores.unlock(copy)
@@ -148,7 +149,7 @@ def test_a_node_that_dies_in_mid_restore_leaves_its_lock() -> None:
     ],
 )
 def test_a_failed_restore_leaves_a_stub_without_a_lock(defect: str, said: str) -> None:
-    """The log says why; what was done stays, and can be destroyed."""
+    """The log says why, and its disks are removed."""
     site = lab(defect)
     task = restore(site)
     site.play(90)
@@ -156,6 +157,15 @@ def test_a_failed_restore_leaves_a_stub_without_a_lock(defect: str, said: str) -
     assert "state is NOT cleaned up" in "\n".join(task.log)
     assert str(task.exitstatus).startswith("unable to restore VM 9000")
     assert config_of(site.world, site.world.guests[9000]) == {"memory": "128"}
+    assert site.world.restores.volumes == {}
+
+
+def test_unique_gives_a_container_the_nics_of_its_backup() -> None:
+    """Whatever the request says about them (pve-container 6.1.10, LXC/Create.pm, sanitize_and_merge_config)."""
+    site = lab()
+    restore(site, 102, unique="1")
+    site.play(60)
+    assert "link_down" not in config_of(site.world, site.world.guests[9000])["net0"]
 
 
 def test_a_lock_that_stays_keeps_the_guest_from_starting() -> None:

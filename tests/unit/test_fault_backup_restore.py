@@ -12,7 +12,7 @@ from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PreflightRefused, Unreachable
 from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.handles.isolation import addresses, hazards, isolated, open_links
-from pytest_pveha.handles.restored_guests import TaskState, dead_man
+from pytest_pveha.handles.restored_guests import Created, TaskState, dead_man
 from pytest_pveha.observe.observer import Observer
 
 TAG = "pveha-0a1b2c3d-guest-restored-1"
@@ -33,7 +33,7 @@ RUNNING, ENDED = TaskState("UPID:n1:1", 120, ""), TaskState("UPID:n1:1", 120, "O
 STUB = {"memory": "128", "lock": "create", "digest": "0"}
 OURS = {"memory": "2048", "name": "shop", "tags": f"old;{TAG}", "net0": "virtio=BC:24:11:00:00:01,link_down=1"}
 FOREIGN = {"memory": "2048", "name": "mail", "tags": "gold"}
-TAKEN = "another guest has just been created as vm:9000, so nothing was restored"
+TAKEN = "another guest or volume has just been created as vm:9000, so nothing was restored"
 
 
 @dataclass
@@ -56,6 +56,9 @@ class Copies:
 
     def free(self, *_: Any) -> bool:
         return self.number_free
+
+    def created(self, *_: Any) -> Created:
+        return Created(frozenset({"lvm:vm-9000-disk-0"}), attached=True)
 
     def stop_task(self, *_: Any) -> None:
         self.told.append("stop task")

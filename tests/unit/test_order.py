@@ -8,7 +8,9 @@ from typing import Any, cast
 import pytest
 
 from pytest_pveha.covering import surplus
-from pytest_pveha.order import Risk, in_order, nights, risk, safer_failure
+from pytest_pveha.history import History
+from pytest_pveha.judge.coverage import Cell, Proof
+from pytest_pveha.order import Risk, in_order, nights, restore_unproven, risk, safer_failure
 from pytest_pveha.plan import seconds_of
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.suite_test import SuiteTest
@@ -87,6 +89,31 @@ def test_no_node_is_lost_after_a_safer_failure(verdict: str, stops: bool) -> Non
     assert (why is not None) is stops
     assert safer_failure(reboot, [(LADDER[0], verdict)]) is None
     assert safer_failure(node, [(LADDER[7], "rejected")]) is None
+
+
+@pytest.mark.parametrize("verdict", ["rejected", "invalid", "inconclusive", "dirty"])
+def test_a_failed_restore_stops_no_node_loss(verdict: str) -> None:
+    """Unless its copy is still there."""
+    assert (safer_failure(LADDER[4], [(LADDER[0], verdict)]) is not None) is (verdict == "dirty")
+
+
+@pytest.mark.parametrize(
+    ("verdicts", "earlier", "stops"),
+    [
+        (["accepted", "not applicable"], False, False),
+        (["accepted", "rejected"], True, True),
+        (["not proven"], True, True),
+        (["not applicable"], False, True),
+        ([], False, True),
+        ([], True, False),
+    ],
+)
+def test_a_site_may_require_a_proven_restore(verdicts: list[str], earlier: bool, stops: bool) -> None:
+    """This run's restores decide; without any, an earlier run's. Tests that lose no node never wait for it."""
+    history = History(proofs=(Proof(Cell("guest-restored", "", "vm:101"), "2026-03-01", "a"),) * earlier)
+    judged = [(LADDER[0], verdict) for verdict in verdicts]
+    assert (restore_unproven(LADDER[4], judged, history) is not None) is stops
+    assert restore_unproven(LADDER[3], judged, history) is None
 
 
 def test_each_node_loses_power_once() -> None:

@@ -9,7 +9,10 @@ from typing import Any
 
 from pytest_pveha.sim.servers.api_registry import ApiError, Call, route
 from pytest_pveha.sim.servers.facts import digest
-from pytest_pveha.sim.world.pbs import OWNER, TOTAL, Snapshot
+from pytest_pveha.sim.world.pbs import OWNER, TOTAL, Pbs, Snapshot
+
+_PACKED = 4
+"""How many times smaller a vzdump file is than its disks."""
 
 
 def is_it(call: Call, storage: str) -> bool:
@@ -23,6 +26,9 @@ def configured(call: Call) -> list[dict[str, Any]]:
     pbs = call.world.pbs
     if pbs.spec is None:
         return []
+    if pbs.files:
+        folder = {"type": "dir", "path": f"/mnt/{pbs.spec.storage}", "content": "backup", "shared": 1}
+        return [{"storage": pbs.spec.storage, **folder, "digest": digest("storage.cfg")}]
     key = {"encryption-key": "1"} if pbs.key_there else {}
     space = {"namespace": pbs.spec.namespace} if pbs.spec.namespace else {}
     where = {"server": pbs.address, "datastore": pbs.spec.datastore, "username": OWNER, **space, **key}
@@ -35,7 +41,8 @@ def status(call: Call) -> dict[str, Any]:
     pbs = call.world.pbs
     total, used = (TOTAL, pbs.used) if pbs.answering else (0, 0)
     figures = {"total": total, "used": used, "avail": total - used}
-    return {"type": "pbs", "content": "backup", "shared": 1, "enabled": 1, "active": int(pbs.answering), **figures}
+    kind = "dir" if pbs.files else "pbs"
+    return {"type": kind, "content": "backup", "shared": 1, "enabled": 1, "active": int(pbs.answering), **figures}
 
 
 def content(call: Call, storage: str) -> list[dict[str, Any]]:
@@ -43,7 +50,7 @@ def content(call: Call, storage: str) -> list[dict[str, Any]]:
     if not call.world.pbs.answering:
         raise ApiError(500, f"{storage}: error fetching datastores - 500 Can't connect to the server:8007")
     vmid, kind = call.number("vmid"), call.params.get("content")
-    backups = [_backup(storage, snapshot) for snapshot in call.world.pbs.snapshots]
+    backups = [_backup(call.world.pbs, storage, snapshot) for snapshot in call.world.pbs.snapshots]
     return [row for row in backups if vmid in (None, row["vmid"]) and kind in (None, row["content"])]
 
 
@@ -67,7 +74,8 @@ def backed_up_config(call: Call, node: str) -> str:
     call.must("VM.Backup", f"/vms/{snapshot.vmid}")
     if snapshot.fingerprint and not call.world.pbs.key_there:
         raise ApiError(500, f"missing key - manifest was created with key {snapshot.fingerprint}")
-    return "".join(f"{key}: {value}\n" for key, value in sorted(snapshot.config.items()))
+    hints = [f"#qmdump#map:{key}:drive-{key}::raw:\n" for key in snapshot.saved if snapshot.kind == "vm"]
+    return "".join([*(f"{key}: {value}\n" for key, value in sorted(snapshot.config.items())), *hints])
 
 
 def check_access(call: Call, storage: str, vmid: int) -> None:
@@ -84,24 +92,26 @@ def _snapshot(call: Call, volume: str) -> Snapshot:
         raise ApiError(500, f"storage '{storage}' does not exist")
     if not pbs.answering:
         raise ApiError(500, f"{storage}: error fetching datastores - 500 Can't connect to the server:8007")
-    snapshot = pbs.find(rest.removeprefix("backup/"))
+    snapshot = pbs.find(rest)
     if snapshot is None:
         raise ApiError(500, f"volume '{volume}' does not exist")
     return snapshot
 
 
-def _backup(storage: str, snapshot: Snapshot) -> dict[str, Any]:
+def _backup(pbs: Pbs, storage: str, snapshot: Snapshot) -> dict[str, Any]:
     entry: dict[str, Any] = {
-        "volid": f"{storage}:backup/{snapshot.name}",
+        "volid": f"{storage}:{pbs.volume(snapshot)}",
         "content": "backup",
         "ctime": snapshot.time,
         "format": f"pbs-{snapshot.kind}",
         "subtype": "qemu" if snapshot.kind == "vm" else "lxc",
-        "size": snapshot.size,
+        "size": snapshot.size if snapshot.finished else 1,
         "vmid": snapshot.vmid,
         "notes": snapshot.config.get("name") or snapshot.config.get("hostname", ""),
         "protected": int(snapshot.protected),
     }
+    if pbs.files:
+        return entry | {"format": "vma.zst" if snapshot.kind == "vm" else "tar.zst", "size": snapshot.size // _PACKED}
     if snapshot.fingerprint:
         entry["encrypted"] = snapshot.whole_fingerprint
     if snapshot.verification is not None:

@@ -32,7 +32,7 @@ def restore(call: Call, node: str, kind: str) -> str:
     _needed(call, "VM.Allocate", f"/vms/{vmid}")
     _needed(call, "Datastore.AllocateSpace", f"/storage/{storage}")
     call.writing()
-    origin = re.fullmatch(r"[^:]+:backup/(?:vm|ct)/(\d+)/.*", archive)
+    origin = re.fullmatch(r"[^:]+:backup/(?:vm/|ct/|vzdump-qemu-|vzdump-lxc-)(\d+)[/-].*", archive)
     _needed(call, "VM.Backup", f"/vms/{origin[1] if origin else vmid}")
     for key in call.params.keys() - OPTIONS:
         _needed(call, _privilege(key), f"/vms/{vmid}")

@@ -119,6 +119,7 @@ def _always(facts: Facts) -> dict[str, Callable[[], str]]:
         "/etc/pve/datacenter.cfg": lambda: _datacenter_cfg(facts),
         "/etc/pve/replication.cfg": lambda: _replication_cfg(facts),
         "/etc/pve/jobs.cfg": lambda: "\n".join(f"vzdump: {job}\n\tenabled 1\n" for job in facts.world.backup_jobs),
+        "/etc/pve/vzdump.cron": lambda: _vzdump_cron(facts),
         "/etc/pve/storage.cfg": lambda: _storage_cfg(facts),
         "/etc/pve/ha/manager_status": lambda: json.dumps(facts.ha_status["manager_status"], sort_keys=True),
         "/etc/pve/ha/resources.cfg": lambda: _resources_cfg(facts),
@@ -180,6 +181,12 @@ def _datacenter_cfg(facts: Facts) -> str:
         return ",".join(f"{key}={item}" for key, item in value.items()) if isinstance(value, dict) else str(value)
 
     return "".join(f"{key}: {text(value)}\n" for key, value in sorted(facts.view.options.items()))
+
+
+def _vzdump_cron(facts: Facts) -> str:
+    """Return the file without jobs. pve-cluster creates it with a misprint that is gone once it is rewritten (seen)."""
+    how = "Automatically" if facts.world.restores.purged else "Atomatically"
+    return f'# {how} generated file - do not edit\n\nPATH="/usr/sbin:/usr/bin:/sbin:/bin"\n'
 
 
 def _storage_cfg(facts: Facts) -> str:

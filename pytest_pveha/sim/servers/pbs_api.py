@@ -218,6 +218,8 @@ def _entry(snapshot: Snapshot) -> dict[str, Any]:
         entry["fingerprint"] = snapshot.whole_fingerprint
     if snapshot.verification is not None:
         entry["verification"] = snapshot.verify_state
+    if not snapshot.finished:  # the size comes from the manifest, which is written last
+        del entry["size"]
     return entry
 
 

@@ -117,7 +117,7 @@ def volumes(facts: Facts, storage: Storage) -> list[dict[str, Any]]:
             )
     volumes += [
         {"content": "images", "format": "raw", "size": size, "vmid": vmid, "volid": name}
-        for name, (on, vmid, size) in world.restores.volumes.items()
+        for name, (on, vmid, size) in world.restores.seen_by(node).items()
         if on == storage.name
     ]
     return world.points.ask("storage_volumes", volumes, storage, node)

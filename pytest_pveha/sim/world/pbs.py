@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.spec import GIB
-from pytest_pveha.sim.world.configs import config_of
+from pytest_pveha.sim.world.configs import DISK, config_of
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.world.core import Core
@@ -47,6 +47,18 @@ class Snapshot:
     content: str = ""
     """The sid of the guest whose data it has."""
     files: tuple[str, ...] = field(default=())
+    finished: bool = True
+
+    @property
+    def saved(self) -> list[str]:
+        """The keys of the drives whose data it has (qemu-server 9.2.6, QemuConfig.pm, get_backup_volumes)."""
+        return [
+            key
+            for key, value in sorted(self.config.items())
+            if DISK.fullmatch(key)
+            and not {"backup=0", "media=cdrom"} & set(value.split(","))
+            and (key != "efidisk0" or self.config.get("bios") == "ovmf")
+        ]
 
     @property
     def name(self) -> str:
@@ -127,9 +139,22 @@ class Pbs:
                 )
                 self.snapshots.append(world.points.ask("backup", snapshot, number))
 
-    def find(self, name: str) -> Snapshot | None:
-        """Return the snapshot with that name."""
-        return next((snapshot for snapshot in self.snapshots if snapshot.name == name), None)
+    @property
+    def files(self) -> bool:
+        """Whether the backups are vzdump files in a shared folder instead."""
+        return self.spec is not None and self.spec.files
+
+    def volume(self, snapshot: Snapshot) -> str:
+        """Return the backup's name on its storage (pve-storage 9.1.7: PBSPlugin.pm; Storage.pm, archive_info)."""
+        if not self.files:
+            return f"backup/{snapshot.name}"
+        kind, ending = ("qemu", "vma.zst") if snapshot.kind == "vm" else ("lxc", "tar.zst")
+        taken = datetime.fromtimestamp(snapshot.time, UTC)
+        return f"backup/vzdump-{kind}-{snapshot.vmid}-{taken:%Y_%m_%d-%H_%M_%S}.{ending}"
+
+    def find(self, volume: str) -> Snapshot | None:
+        """Return the backup with that name on its storage."""
+        return next((snapshot for snapshot in self.snapshots if self.volume(snapshot) == volume), None)
 
     def go(self) -> None:
         """Take the server off the network without a message."""

@@ -2,7 +2,8 @@
 
 Behaviour: pve-docs (qm, pct, vzdump), the official REST schema; wording of the tasks' logs as published by users of
 PVE 7.4 and 9.1. While a restore runs, the configuration only says that the guest is being created. A failed restore
-leaves its disks, and its lock where it can't remove it.
+removes its disks; one whose worker is killed leaves them, and its lock. Drives, rescan and destroy: qemu-server 9.2.6,
+QemuServer.pm. Containers: pve-container 6.1.10, API2/LXC.pm, LXC/Create.pm and LXC.pm.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import count
 from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
@@ -61,7 +63,8 @@ class Restore:
     step: int = 0
     began: int = 0
     stopped: bool = False
-    volumes: list[str] = field(default_factory=list)
+    volumes: dict[str, str] = field(default_factory=dict)
+    """Key of each drive → the volume that was created for it."""
 
 
 class Restores:
@@ -73,7 +76,11 @@ class Restores:
         world.guest_acts.start_refused = self.start_refused
         self._running: dict[str, Restore] = {}
         self.volumes: dict[str, tuple[str, int, int]] = {}
-        """Disks that restores made: volume id → (storage, guest's number, bytes)."""
+        """Disks besides those that the site began with: volume id → (storage, owner's number, bytes)."""
+        self.only_on: dict[str, str] = {}
+        """Those of them that are on a local storage → their node."""
+        self.purged = False
+        """Whether a guest was purged, which writes the files of backup jobs anew."""
 
     # --- restoring ---------------------------------------------------------------------------------------------------
 
@@ -86,6 +93,8 @@ class Restores:
             raise Refused(f"unable to restore {what} {vmid} - {what} {vmid} already exists on node "
                           f"'{world.guests[vmid].config_node}'")  # fmt: skip
         snapshot = self.snapshot(archive)
+        if options.get("live-restore") == "1" and self._pbs.files:
+            raise Refused("live-restore is only compatible with backup images from a Proxmox Backup Server")
         spec = GuestSpec(
             vmid, f"{what}{vmid}", node.name, kind, ha=False, onboot=False, memory_bytes=128 * MIB, disk_bytes=0
         )
@@ -113,7 +122,7 @@ class Restores:
             raise Refused(f"storage '{storage}' does not exist")
         if not pbs.answering:
             raise Refused(f"{storage}: error fetching datastores - 500 Can't connect to the server:8007")
-        snapshot = pbs.find(rest.removeprefix("backup/"))
+        snapshot = pbs.find(rest)
         if snapshot is None:
             raise Refused(f"volume '{archive}' does not exist")
         return snapshot
@@ -128,9 +137,8 @@ class Restores:
             self._fail(restore, refused, begun=False)
             return
         log = restore.task.log
-        disk = _disk(guest)
-        volume = f"{restore.storage}:{disk}"
-        self.volumes[volume] = (restore.storage, guest.vmid, snapshot.size)
+        for key in snapshot.saved:
+            restore.volumes[key] = self.allocate(restore.storage, restore.node, guest.vmid, snapshot.size, guest.kind)
         if guest.kind == "ct":
             log += [
                 f"recovering backed-up configuration from '{_archive(restore)}'",
@@ -138,9 +146,9 @@ class Restores:
             ]
         else:
             log += [
-                f"new volume ID is '{volume}'",
+                *(f"new volume ID is '{volume}'" for volume in restore.volumes.values()),
                 f"restore proxmox backup image: /usr/bin/pbs-restore --repository {OWNER}@pbs:{pbs.spec.datastore} "
-                f"{snapshot.name} drive-scsi0.img.fidx /dev/{disk} --verbose --format raw --skip-zero",
+                f"{snapshot.name} drive-scsi0.img.fidx /dev/vm-{guest.vmid}-disk-0 --verbose --format raw --skip-zero",
                 f"connecting to repository '{OWNER}@pbs:{pbs.spec.datastore}'",
             ]
         if snapshot.fingerprint and not pbs.key_there:
@@ -155,6 +163,20 @@ class Restores:
                 log.append("starting VM for live-restore")
                 self._world.guest_acts.start(guest, restore.node, restore.task.user, _nobody, restore.by)
             self._next(restore)
+
+    def allocate(self, storage: str, node: Node, vmid: int, size: int, kind: str = "vm") -> str:
+        """Create a disk for that number under its first free name; return its volume id."""
+        names = (f"{storage}:{'vm' if kind == 'vm' else 'subvol'}-{vmid}-disk-{index}" for index in count())
+        volume = next(name for name in names if name not in self.volumes)
+        self.volumes[volume] = (storage, vmid, size)
+        self.only_on.pop(volume, None)
+        if not next(known for known in self._world.storages if known.name == storage).shared:
+            self.only_on[volume] = node.name
+        return volume
+
+    def seen_by(self, node: Node) -> dict[str, tuple[str, int, int]]:
+        """Return those of ``volumes`` that the node has."""
+        return {name: disk for name, disk in self.volumes.items() if self.only_on.get(name, node.name) == node.name}
 
     def _next(self, restore: Restore) -> None:
         spec = self._pbs.spec
@@ -196,9 +218,6 @@ class Restores:
         live = restore.options.get("live-restore") == "1"
         if not live:
             self._write(restore)
-        restore.task.log.append(
-            "rescan volumes..." if guest.kind == "vm" else "merging backed-up and given configuration.."
-        )
         if self._world.points.ask("restore_unlocks", True, guest):
             guest.lock = ""
         self._end(restore, "OK")
@@ -211,10 +230,13 @@ class Restores:
         unique = restore.options.get("unique") == "1"
         config = dict(snapshot.config)
         config.pop("lock", None)
-        disk = _disk(guest)
-        for key, value in config.items():
-            if DISK.fullmatch(key) and f"-{snapshot.vmid}-disk-0" in value:
-                config[key] = f"{restore.storage}:{disk},{value.partition(',')[2]}"
+        for key, value in list(config.items()):
+            if guest.kind == "vm" and " " in value:  # PVE doesn't recognise the line, and copies it
+                continue
+            if guest.kind == "vm" and DISK.fullmatch(key) and "backup=0" in value.split(","):
+                del config[key]
+            elif key in restore.volumes:
+                config[key] = ",".join([restore.volumes[key], *value.split(",")[1:]])
             elif unique and NETWORK.fullmatch(key):
                 config[key] = with_new_mac(world, value)
         if "vmgenid" in config:
@@ -222,9 +244,18 @@ class Restores:
         if unique and "smbios1" in config:
             config["smbios1"] = f"uuid={new_uuid(world)}"
         for key, value in restore.options.items():
+            if unique and guest.kind == "ct" and NETWORK.fullmatch(key) and key in config:
+                continue  # the backup's NIC wins
             if key not in OPTIONS:
                 bare = re.match("[a-z0-9]+(?=,)", value) if NETWORK.fullmatch(key) else None
                 config[key] = f"{bare[0]}={new_mac(world)}{value[bare.end() :]}" if bare else value
+        if guest.kind == "vm":
+            restore.task.log.append("rescan volumes...")
+            named = {value.partition(",")[0] for value in config.values()}
+            found = [name for name, (_, vmid, _) in self.seen_by(restore.node).items() if vmid == guest.vmid]
+            config |= {f"unused{index}": name for index, name in enumerate(sorted(set(found) - named))}
+        else:
+            restore.task.log.append("merging backed-up and given configuration..")
         origin = world.guests.get(snapshot.vmid)
         guest.config, guest.content = config, snapshot.content
         guest.name = config.get("name") or config.get("hostname") or guest.name
@@ -242,6 +273,10 @@ class Restores:
         """End the restore with an error, and remove the lock. ``begun``: whether it read any of the backup's disks."""
         task, guest = restore.task, restore.guest
         task.log.append(why)
+        if not guest.content:  # else a live restore has written the configuration, and the disks stay with it
+            for volume in restore.volumes.values():
+                del self.volumes[volume]
+                task.log += [f"temporary volume '{volume}' successfully removed"] * (guest.kind == "vm")
         if guest.kind == "vm":
             task.log.append(
                 "error before or during data restore, some or all disks were not completely restored. "
@@ -254,12 +289,15 @@ class Restores:
         if guest.config is not None:
             guest.config.pop("lock", None)
         self._end(restore, f"unable to restore {_what(guest)} {guest.vmid} - {why}")
+        if guest.kind == "ct":
+            del self._world.guests[guest.vmid]
+            self._world.truth("guest_destroyed", {"vmid": guest.vmid, "node": task.node})
 
     def kill(self, task: Task) -> None:
-        """Kill the task's worker; its lock stays."""
+        """Kill the task's worker before it has cleaned up; its lock and its disks stay."""
         restore = self._running.get(task.upid)
         if restore is not None and task.endtime is None:
-            self._end(restore, "interrupted by signal")
+            self._end(restore, "unexpected status")
 
     def _end(self, restore: Restore, status: str) -> None:
         restore.stopped = True
@@ -306,6 +344,7 @@ class Restores:
             raise Refused(f"{what} {guest.vmid} is running - destroy failed")
         if guest.sid in world.pmxcfs.store.resources and not purge:
             raise Refused(f"unable to remove {what} {guest.vmid} - used in HA resources and purge parameter not set.")
+        self.purged |= purge
         task = world.open_task(node, "qmdestroy" if guest.kind == "vm" else "vzdestroy", str(guest.vmid), user)
         world.on(node, _DESTROY, partial(self._destroyed, guest, task, unreferenced), f"{guest.sid} is destroyed")
         return task.upid
@@ -313,8 +352,9 @@ class Restores:
     def _destroyed(self, guest: Guest, task: Task, unreferenced: bool) -> None:
         world = self._world
         config = config_of(world, guest)
-        for volume, (_, vmid, _) in list(self.volumes.items()):
-            if vmid == guest.vmid and (unreferenced or any(volume in value for value in config.values())):
+        named = {value.partition(",")[0] for key, value in config.items() if DISK.fullmatch(key)}
+        for volume, (_, vmid, _) in self.seen_by(world.nodes[task.node]).items():
+            if vmid == guest.vmid and (unreferenced or volume in named):
                 del self.volumes[volume]
                 task.log.append(f"removing volume {volume}")
         world.guests.pop(guest.vmid, None)
@@ -340,10 +380,6 @@ class Restores:
 
 def _archive(restore: Restore) -> str:
     return restore.options.get("archive") or restore.options.get("ostemplate") or restore.snapshot.name
-
-
-def _disk(guest: Guest) -> str:
-    return f"{'vm' if guest.kind == 'vm' else 'subvol'}-{guest.vmid}-disk-0"
 
 
 def _what(guest: Guest) -> str:

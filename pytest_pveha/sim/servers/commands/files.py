@@ -364,6 +364,21 @@ def _search_below(call: Invocation) -> Result:
     return Result(0 if out else 1, out)
 
 
+@command("sed")
+def _sed(call: Invocation) -> Result:
+    """``sed -i -E /PATTERN/d FILE``, where the file is the configuration of a guest that was restored."""
+    match call.args:
+        case ["-i", "-E", script, path] if script.startswith("/") and script.endswith("/d"):
+            name = re.fullmatch(r"/etc/pve/.*/(\d+)\.conf", path)
+            if name is None or generated_files.content(call.facts, path) is None:
+                return Result(2, err=f"sed: can't read {path}: {NO_SUCH}\n")
+            guest, pattern = call.facts.world.guests[int(name[1])], re.compile(script[1:-2])
+            if guest.config is not None:
+                guest.config = {key: text for key, text in guest.config.items() if not pattern.search(f"{key}: {text}")}
+                return Result()
+    return Result(1, err="sed: played only to delete lines of a restored guest's configuration\n")
+
+
 @command("grep")
 def _grep(call: Invocation) -> Result:
     if any(re.fullmatch(r"-[a-zA-Z]*[rR][a-zA-Z]*", arg) for arg in call.args):

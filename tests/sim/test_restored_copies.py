@@ -1,0 +1,294 @@
+"""Restores on a simulated cluster, without a network between: what the copy gets, and what its undo may delete."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import asdict
+from types import SimpleNamespace
+from typing import Any, cast
+
+import pytest
+
+from pytest_pveha.errors import PreflightRefused, ProtocolError
+from pytest_pveha.faults.backup_restore import GuestRestored, chosen, planned
+from pytest_pveha.faults.catalogue import from_plan
+from pytest_pveha.handles.backups import Backups
+from pytest_pveha.handles.guest import Guest
+from pytest_pveha.handles.node import ClockOffset
+from pytest_pveha.handles.replication import Replication
+from pytest_pveha.handles.restored_guests import RestoredGuests
+from pytest_pveha.handles.shell import quote
+from pytest_pveha.handles.storages import Storages
+from pytest_pveha.inventory.storage import Backup, Restore
+from pytest_pveha.observe.copies import Original, RestoredCopy, keep_apart
+from pytest_pveha.preflight.token_roles import RESTORES, RUNS
+from pytest_pveha.readiness.checks import checks_about
+from pytest_pveha.sim.world.configs import config_of
+from pytest_pveha.wire.pve_api import PveApi, Reply
+from tests.sim.api_kit import CLOCK, PlayedApi, observer_of
+from tests.sim.servers_kit import PlayingGate, shell, small_site
+
+TAG = "pveha-0a1b2c3d-guest-restored-1"
+VM, CT = (Guest(sid, "gold", None, ()) for sid in ("vm:101", "ct:102"))
+GUESTS = [{"vmid": 101, "name": "web", "node": "pve1"}, {"vmid": 102, "name": "dns", "node": "pve2", "kind": "ct"}]
+ORIGINAL = Original("pve1", "d", 1, {})
+ROLES = [("/", [*RUNS, *RESTORES])]
+UNDO_KEYS = ("sid", "copy", "node", "storage", "volume", "size", "memory", "tag", "user", "since", "settings", "live")
+"""The fields that every release's undo records have."""
+
+
+class Api(PlayedApi):
+    """The API with its calls that change something."""
+
+    def post(self, path: str, /, *, deadline: object, **params: Any) -> Reply:
+        return self._ask("POST", path, _numbers(params))
+
+    def delete(self, path: str, /, *, deadline: object, **params: Any) -> Reply:
+        return self._ask("DELETE", path, _numbers(params))
+
+
+def _numbers(params: dict[str, Any]) -> dict[str, Any]:
+    return {name: int(value) if isinstance(value, bool) else value for name, value in params.items()}
+
+
+class Node:
+    """A node's shell."""
+
+    def __init__(self, gate: PlayingGate, name: str) -> None:
+        self._gate, self.name = gate, name
+
+    def act(self, deadline: object, *words: str) -> None:
+        if (done := shell(self._gate, quote(*words), self.name)).status:
+            raise ProtocolError(done.err)
+
+    def processes(self, deadline: object) -> SimpleNamespace:
+        return SimpleNamespace(ages={one.sid for one in self._gate.world.guests.values() if self.name in one.processes})
+
+    def clock_offset(self, deadline: object) -> ClockOffset:
+        return ClockOffset(0.0, 0.1)
+
+
+class Nodes(dict[str, Any]):
+    @property
+    def names(self) -> tuple[str, ...]:
+        return tuple(self.keys())
+
+    def __iter__(self) -> Iterator[Any]:
+        return iter(self.values())
+
+
+class Lab:
+    """A VM and a container with backups. Copies go to local-lvm of pve1. The token has the documented roles."""
+
+    def __init__(self, **backup: Any) -> None:
+        self.world = small_site(guests=GUESTS, backup={"storage": "pbs1", **backup}, token_acl=ROLES)
+        self.gate, self.volumes = PlayingGate(self.world), self.world.restores.volumes
+        api = cast("PveApi", Api(self.world))
+        self.observer: Any = observer_of(self.world, VM, CT)
+        self.observer.write = lambda kind, data: None
+        site = self.observer.site
+        site.clock.sleep = self.gate.play
+        site.nodes = Nodes({name: Node(self.gate, name) for name in self.world.nodes})
+        site.copies, site.storages, site.replication = RestoredGuests(api), Storages(api), Replication(api)
+        terms = Restore(ids=(9000, 9009), storage="local-lvm", node="pve1")
+        site.backups = Backups(api, Backup(storage="pbs1", restore=terms))
+
+    def plant(self, storage: str, node: str = "pve1", number: int = 9000) -> str:
+        """Somebody else creates a volume with that number."""
+        return self.world.restores.allocate(storage, self.world.nodes[node], number, 1 << 30)
+
+    def plan(self, guest: Guest = VM, *, live: bool = False) -> GuestRestored:
+        return planned(self.observer, chosen(self.observer, guest), TAG, live=live)
+
+    def restore(self, guest: Guest = VM, seconds: float = 90.0, *, live: bool = False) -> GuestRestored:
+        fault = self.plan(guest, live=live)
+        fault.preflight(self.observer)
+        fault.inject(self.observer)
+        self.gate.play(seconds)
+        return fault
+
+    def heal(self, fault: GuestRestored) -> None:
+        fault.heal(self.observer)
+        assert fault.healed(self.observer).verdict == "yes"
+        assert 9000 not in self.world.guests
+
+    def dead_man(self, fault: GuestRestored) -> None:
+        for line in fault.dead_man(self.observer, "").undos[0].script:
+            shell(self.gate, line)
+        assert 9000 not in self.world.guests
+
+    def may_start(self, fault: GuestRestored, guest: Guest) -> None:
+        node = self.world.guests[int(guest.sid[3:])].config_node
+        keep_apart(self.observer, RestoredCopy(fault.copy, "pve1", guest, TAG, 0, Original(node, "d", 1, {})))
+
+
+@pytest.fixture(autouse=True)
+def _original(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pytest_pveha.faults.backup_restore.original", lambda observer, guest: ORIGINAL)
+
+
+def with_fewest_fields(fault: GuestRestored) -> GuestRestored:
+    return cast("GuestRestored", from_plan("GuestRestored", {key: asdict(fault)[key] for key in UNDO_KEYS}))
+
+
+def test_a_number_that_owns_a_volume_anywhere_is_skipped() -> None:
+    """On the copy's storage, on a shared one, and on another node's own."""
+    lab = Lab()
+    planted = {lab.plant("local-lvm"), lab.plant("shared", number=9001), lab.plant("local-lvm", "pve3", 9002)}
+    fault = lab.restore()
+    assert fault.copy == "vm:9003"
+    lab.heal(fault)
+    assert lab.volumes.keys() == planted
+
+
+def test_a_volume_that_appears_before_the_restore_refuses_it() -> None:
+    """The restore's disks would no longer have the number's first names."""
+    lab = Lab()
+    fault = lab.plan()
+    lab.plant("local-lvm")
+    with pytest.raises(PreflightRefused, match="has just been created"):
+        fault.preflight(lab.observer)
+
+
+@pytest.mark.parametrize("by", ["run", "dead-man", "old record"])
+@pytest.mark.parametrize(("guest", "live"), [(VM, False), (VM, True), (CT, False)])
+def test_volumes_of_others_outlive_the_copy(guest: Guest, live: bool, by: str) -> None:
+    """Also those that the restore attached to the copy as unused. The backup jobs aren't rewritten either."""
+    lab = Lab()
+    fault = lab.plan(guest, live=live)
+    planted = {lab.plant("shared"), lab.plant("local-lvm")}
+    fault.inject(lab.observer)
+    lab.gate.play(90)
+    assert ("unused1" in config_of(lab.world, lab.world.guests[9000])) is (guest is VM)
+    if by == "dead-man":
+        lab.dead_man(fault)
+    else:
+        fault = with_fewest_fields(fault) if by == "old record" else fault
+        fault.heal(lab.observer)
+    assert lab.volumes.keys() == planted
+    assert 9000 not in lab.world.guests
+    assert not lab.world.restores.purged
+    with_fewest_fields(fault).heal(lab.observer)
+    assert with_fewest_fields(fault).healed(lab.observer).verdict == "yes"
+
+
+@pytest.mark.parametrize("dead_man", [False, True])
+@pytest.mark.parametrize("guest", [VM, CT])
+def test_only_the_disks_of_a_killed_restore_are_freed(guest: Guest, dead_man: bool) -> None:
+    """No configuration names them. A VM's are in the task's log; a container's have the number's first names."""
+    lab = Lab()
+    fault = lab.restore(guest, 5)
+    planted = {
+        lab.plant("shared"),
+        lab.world.restores.allocate("local-lvm", lab.world.nodes["pve1"], 9000, 1, guest.sid[:2]),
+    }
+    if dead_man:
+        lab.world.restores.kill(lab.world.nodes["pve1"].tasks[-1])
+        lab.dead_man(fault)
+    lab.heal(fault)
+    assert lab.volumes.keys() == planted
+
+
+@pytest.mark.parametrize("corrupt", [False, True])
+def test_a_name_that_is_used_again_is_not_freed(corrupt: bool) -> None:
+    """Once our disk is gone, with the copy or by the failed restore, another cluster may create one of that name."""
+    lab = Lab()
+    lab.world.pbs.snapshots[0].corrupt = corrupt
+    fault = lab.restore()
+    lab.heal(fault)
+    theirs = lab.plant("local-lvm")
+    fault.heal(lab.observer)
+    assert lab.volumes.keys() == {theirs}
+
+
+@pytest.mark.parametrize("live", [False, True])
+@pytest.mark.parametrize(
+    "drive",
+    [
+        {"scsi0": "shared:vm-101-disk-0,product=Virtual disk,size=8G"},
+        {"scsi1": "shared:vm-101-disk-1,backup=0,product=Virtual disk"},
+        {"efidisk0": "shared:vm-101-disk-1,size=4M"},
+    ],
+)
+def test_a_backup_whose_copy_would_keep_a_volume_is_refused(drive: dict[str, str], live: bool) -> None:
+    """Beforehand, since a live restore starts the copy before anybody can look at it."""
+    with pytest.raises(PreflightRefused, match=rf"{next(iter(drive))} \(shared:vm-101-disk-"):
+        Lab(extra_config=drive).plan(live=live)
+
+
+def test_drives_that_a_restore_handles_are_no_reason_to_refuse() -> None:
+    """One that is left out, a second one that was saved, an installation CD, and an empty CD drive."""
+    drives = {"scsi1": "shared:vm-101-disk-1,backup=0", "virtio0": "/dev/disk/by-id/ata-1,size=1G"}
+    lab = Lab(extra_config=drives | {"ide0": "none,media=cdrom", "ide2": "local:iso/Windows Server.iso,media=cdrom"})
+    lab.may_start(lab.restore(), VM)
+
+
+def test_a_copy_with_a_volume_of_the_original_is_not_started() -> None:
+    """However it came by it. Its undo frees the disk that was restored instead, and not the original's."""
+    lab = Lab()
+    fault, theirs = lab.plan(), lab.plant("shared", number=101)
+    lab.world.pbs.snapshots[0].config["scsi0"] = f"{theirs},product=Virtual disk"
+    fault.inject(lab.observer)
+    lab.gate.play(90)
+    with pytest.raises(PreflightRefused, match=rf"scsi0 \({theirs}\) isn't its own"):
+        lab.may_start(fault, VM)
+    lab.heal(with_fewest_fields(fault))
+    assert lab.volumes.keys() == {theirs}
+
+
+def test_a_container_with_a_nic_is_restored_with_its_link_down() -> None:
+    """So it may start."""
+    lab = Lab()
+    lab.may_start(lab.restore(CT), CT)
+
+
+def test_an_unfinished_snapshot_is_no_backup() -> None:
+    """The one before it is restored."""
+    lab = Lab()
+    lab.world.pbs.snapshots[0].finished = False
+    assert lab.plan().volume.endswith(lab.world.pbs.snapshots[1].name)
+
+
+def test_vzdump_files_are_backups() -> None:
+    """As pve-manager 9.2.11 lists them; a file under another name doesn't tell its age."""
+    name = "backup:backup/vzdump-lxc-105-2026_12_26-13_47_{}.tar.zst"
+    row = {"content": "backup", "vmid": 105, "subtype": "lxc", "format": "tar.zst", "size": 1111717}
+    rows = [
+        {**row, "volid": name.format(38), "ctime": 1798292858},
+        {**row, "volid": name.format(54), "ctime": 1798292874},
+        {**row, "volid": "backup:backup/vzdump-lxc-105-before-upgrade.tar.zst", "ctime": 1798299999},
+    ]
+    api = SimpleNamespace(get=lambda path, **_: Reply(rows, "pve1", CLOCK.now(), CLOCK.now()))
+    found = Backups(cast("PveApi", api), Backup(storage="backup")).every("pve1", CLOCK.deadline(5))
+    assert [(backup.sid, backup.volume) for backup in found] == [("ct:105", name.format(end)) for end in (54, 38)]
+
+
+@pytest.mark.parametrize("guest", [VM, CT])
+def test_a_vzdump_file_is_restored(guest: Guest) -> None:
+    """And its copy is removed again."""
+    lab = Lab(files=True)
+    fault = lab.restore(guest)
+    lab.may_start(fault, guest)
+    lab.heal(fault)
+    assert lab.volumes == {}
+
+
+def test_a_vzdump_file_needs_the_room_of_its_disks() -> None:
+    """Its own size is that of compressed data."""
+    lab = Lab(files=True)
+    restoring = lab.plan().reach.restoring
+    assert restoring is not None
+    assert restoring.size == lab.world.guests[101].spec.disk_bytes
+
+
+def test_a_vzdump_file_is_not_restored_live() -> None:
+    """Proxmox VE would fail the restore, which says nothing about the backup."""
+    with pytest.raises(PreflightRefused, match="can't restore live"):
+        Lab(files=True).plan(live=True)
+
+
+@pytest.mark.parametrize("name", ["backups-recent", "backups-verified", "ha-guests-backed-up", "backup-server-outside"])
+def test_a_site_with_vzdump_files_is_ready(name: str) -> None:
+    """It has no server, and no verify job to make."""
+    (check,) = (check for check in checks_about("backups") if check.name == name)
+    assert check.ask(Lab(files=True).observer).verdict == "yes"
