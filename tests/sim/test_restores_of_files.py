@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from suites.backup import test_restore
 from tests import whole_run
 
 RESTORE = {"ids": [9000, 9009], "storage": "local-lvm"}
@@ -31,6 +32,13 @@ def test_a_restore_without_a_file_to_compare_is_accepted() -> None:
     assert outcome.exit_code == 0
     listed = {row["id"] for row in outcome.verdict["not_proven"]}
     assert {"The copy has the original's content", "The newest backup was verified"} <= listed
+
+
+def test_the_approver_reads_that_a_restore_may_slow_guests() -> None:
+    """Nothing limits its rate."""
+    tests = [test for name, test in vars(test_restore).items() if name.startswith("test_")]
+    blasts = [mark.kwargs["blast"] for test in tests for mark in test.pytestmark if mark.name == "destructive"]
+    assert ["slow" in blast for blast in blasts] == [True, True]
 
 
 @pytest.mark.proof
