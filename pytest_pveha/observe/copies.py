@@ -79,6 +79,8 @@ def age(observer: Observer, backup: Backup) -> tuple[float, float]:
 _NOT_ALLOWED = re.compile(r"Permission check failed|only root can set|only possible for root")
 """A restore that lacks a privilege ends so (pve-access-control, RPCEnvironment.pm; qemu-server, QemuServer.pm,
 check_mapping_access; pve-container, API2/LXC.pm)."""
+_AFTERMATH = re.compile(r"^TASK|^temporary volume |^unable to cleanup |successfully removed|NOT cleaned up")
+"""Lines that follow the cause in a failed restore's log (qemu-server 9.2.6, restore_destroy_volumes)."""
 
 # --- conditions ------------------------------------------------------------------------------------------------------
 
@@ -101,9 +103,7 @@ def restored(copy: RestoredCopy) -> Condition:
         progress = next((line for line in reversed(log) if line and not line.startswith("TASK ERROR")), "")
         if last.running:
             return no(f"the restore to {copy.sid} runs: {progress[:100]}")
-        why = next(
-            (line for line in reversed(log) if "NOT cleaned up" not in line and not line.startswith("TASK")), progress
-        )
+        why = next((line for line in reversed(log) if not _AFTERMATH.search(line)), progress)
         if _NOT_ALLOWED.search(f"{last.ended} {why}"):
             raise PreflightRefused(
                 f"PVE refused the restore to {copy.sid} to our API token, which says nothing about the backup: "
