@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 
 from pytest_pveha.describe.draft import Draft
 from pytest_pveha.describe.source import Source
 from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.handles.backups import Backups
 from pytest_pveha.handles.ceph import Ceph, shell
 from pytest_pveha.handles.ceph.api import has_none
 from pytest_pveha.handles.json_reply import JsonObject, some_rows
 from pytest_pveha.handles.storages import HOLDS_GUESTS, SERVED, Defined
+from pytest_pveha.inventory.storage import Backup
 
 _ROOMS = ("room", "datacenter", "rack")
 """Buckets of Ceph's CRUSH map that are failure domains above hosts, in the order to look for them."""
@@ -55,14 +58,17 @@ def storages(source: Source, draft: Draft) -> None:
 
 
 def backup(source: Source, draft: Draft) -> None:
-    """Describe the backups on the first Proxmox Backup Server, and where to restore copies."""
+    """Describe the backups on the first Proxmox Backup Server, else in vzdump files, and where to restore copies."""
     with draft.reading("backup"):
         rows = some_rows(source.api.get("/storage", deadline=source.deadline()).value, "GET /storage")
         server = next((row for row in rows if row.word("type") == "pbs" and not row.truth("disable", False)), None)
-        if server is None:
+        if server is not None:
+            draft.put("backup", "storage", value=server.word("storage"))
+            draft.lack("backup", line=_server(server))
+        elif (files := _with_files(source)) is not None:
+            draft.put("backup", "storage", value=files, guess="it has backups of the most HA guests")
+        else:
             return
-        draft.put("backup", "storage", value=server.word("storage"))
-        draft.lack("backup", line=_server(server))
         if (onto := _for_copies(source)) is not None:
             numbers = {int(sid.partition(":")[2]) for sid in source.guests}
             first = next(
@@ -71,9 +77,24 @@ def backup(source: Source, draft: Draft) -> None:
             ids = [first, first + _COPIES - 1]
             draft.put("backup", "restore", "ids", value=ids, guess="free numbers")
             draft.put("backup", "restore", "storage", value=onto.name, guess="most disks of HA guests are there")
-            why = "a constant file of every Linux guest; a larger one proves more"
-            draft.put("backup", "restore", "checksum_file", value="/etc/machine-id", guess=why)
+            line = "checksum_file: /etc/os-release  # a constant file of every guest; a larger one proves more"
+            draft.lack("backup", "restore", line=line)
             draft.put("objectives", "restore_rto", value="1 h", guess="what you promise")
+
+
+def _with_files(source: Source) -> str | None:
+    """Return the storage with vzdump files of the most HA guests; None if our token sees none."""
+    homes = {sid: source.guests[sid].node for sid in source.tested()}
+    saved: dict[str, set[str]] = {}
+    for storage in source.storages.values():
+        nodes = sorted({node for node in homes.values() if storage.on(node) and "backup" in storage.content})
+        backups = Backups(source.api, Backup(storage=storage.name))
+        for node in nodes[:1] if storage.shared else nodes:
+            with suppress(SiteError):  # a storage that is offline must not hide the others
+                for file in backups.every(node, source.deadline()):
+                    if file.sid in homes:
+                        saved.setdefault(storage.name, set()).add(file.sid)
+    return max(sorted(saved), key=lambda name: len(saved[name]), default=None)
 
 
 def _server(row: JsonObject) -> str:
@@ -86,9 +107,10 @@ def _server(row: JsonObject) -> str:
 
 
 def _for_copies(source: Source) -> Defined | None:
-    """Return the storage that most disks of HA guests are on."""
+    """Return the storage that most disks of HA guests are on; if possible one that takes all kinds of these guests."""
     disks = [storage for sid in source.tested() for storage in source.disks_of(sid) if storage.content & HOLDS_GUESTS]
-    return max(disks, key=disks.count) if disks else None
+    needed = {"images" if sid.startswith("vm:") else "rootdir" for sid in source.tested()}
+    return max(disks, key=lambda storage: (needed <= storage.content, disks.count(storage)), default=None)
 
 
 def replication(source: Source, draft: Draft) -> None:

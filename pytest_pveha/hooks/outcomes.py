@@ -14,7 +14,7 @@ from pytest_pveha.hooks.interruptions import Interruptions
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.selected_tests import SelectedTests
 from pytest_pveha.open_run import OPEN_RUN
-from pytest_pveha.order import safer_failure
+from pytest_pveha.order import restore_unproven, safer_failure
 from pytest_pveha.report.junit import message, properties
 from pytest_pveha.report.words import role
 from pytest_pveha.scenario.ending import Ending, class_name, finish
@@ -109,6 +109,10 @@ class Outcomes:
             if declared is not None and not happened:
                 run.refuse_destructive(takes)
                 if not run.declared.simulated and (why := safer_failure(test, self._judged)):
+                    raise PreflightRefused(why)
+                backup = run.declared.model.backup
+                required = backup is not None and backup.restore is not None and backup.restore.required
+                if required and (why := restore_unproven(test, self._judged, run.asked.history)):
                     raise PreflightRefused(why)
             return (yield)
         except BaseException as caught:

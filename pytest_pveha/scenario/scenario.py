@@ -279,8 +279,16 @@ class Scenario:
         self._write_audit(one.name, asked(one, self._scene()))
 
     def check(self, check: Check) -> None:
-        """Ask the readiness check, write its answer, and claim that it is yes."""
-        self._write_audit(check.name, ask(check.ask, self._observer))
+        """Ask the readiness check, write its answer, and claim that it is yes.
+
+        If the site gives it nothing to look at, it is listed as not proven and decides nothing.
+        """
+        answer = ask(check.ask, self._observer)
+        if answer.verdict == "not_there" and self._site.cluster.proxmox:
+            line = {"condition": check.title, "within": 0.0, "low": None, "high": None}
+            self._observer.write("expect", {**line, "outcome": "not_there", "saw": answer.saw})
+            return
+        self._write_audit(check.name, answer)
         self.claim(violations([check]), none=True)
 
     def confirm(self, what: str, found: object, wanted: object = True) -> None:

@@ -267,6 +267,8 @@ class BackupSpec:
     """The name of its storage in the cluster."""
     datastore: str = "main"
     namespace: str = ""
+    files: bool = False
+    """Whether the backups are vzdump files in a shared folder instead."""
     encrypted: bool = False
     age_hours: float = 6.0
     """The age of each guest's newest backup when the site begins; there are two older ones, a day apart."""

@@ -21,6 +21,12 @@ _NO_SESSIONS = 21
 def _pvesm(call: Invocation) -> Result:
     if call.args[:1] == ["list"] and len(call.args) in (2, 4):
         return _list(call.facts, call.args[1], option(call.args, "--content", "-content"))
+    if call.args[:1] == ["free"] and len(call.args) == 2:
+        restores, volume = call.facts.world.restores, call.args[1]
+        if volume not in restores.seen_by(call.facts.node):
+            return Result(255, err=f"no such volume '{volume}'\n")
+        del restores.volumes[volume]
+        return Result(out=f"Removed volume '{volume}'\n")
     if call.args[:1] != ["status"]:
         return Result(255, err="ERROR: unknown command 'pvesm " + " ".join(call.args) + "'\n")
     facts, wanted = call.facts, option(call.args[1:], "--storage", "-storage")
