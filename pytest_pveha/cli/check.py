@@ -88,7 +88,7 @@ def _conclude(answers: list[PreflightAnswer]) -> int:
         say(f"CAN'T TELL: {len(unknown)} of {count} questions have no answer; {then}")
         return CANT_TELL
     apart = sum(answer.verdict == "not_there" for answer in answers)
-    rest = f"; {apart} questions are about Proxmox, which the site doesn't have" if apart else ""
+    rest = f"; {apart} questions are about parts that the site doesn't have" if apart else ""
     say(f"READY: all {count - apart} answers are OK{rest}")
     return READY
 

@@ -68,12 +68,7 @@ def _whole(observer: Observer) -> Answer:
     return yes(f"every disk of {len(protected(observer))} guests is included in their backups")
 
 
-@check(
-    "backups-verified",
-    "Every protected guest's newest backup on a backup server was verified",
-    "make a verify job",
-    about="backups",
-)
+@check("backups-verified", "Every protected guest's newest backup was verified", "make a verify job", about="backups")
 def _verified(observer: Observer) -> Answer:
     backups, newest = _newest(observer)
     mine = [newest[guest.sid] for guest in protected(observer) if guest.sid in newest]
@@ -90,7 +85,7 @@ def _verified(observer: Observer) -> Answer:
     if not mine:
         return cant_tell("there is no backup of a protected guest")
     if all(backup.is_file for backup in mine):
-        return yes(f"none is on a backup server: {NOT_VERIFIED}")
+        return Answer("not_there", NOT_VERIFIED)
     return yes(f"the newest backups of {len(mine)} guests were verified")
 
 
@@ -134,7 +129,7 @@ def outside(observer: Observer) -> Answer:
     storage = site.backups.storage(deadline(READ))
     if not (server := storage.get("server", "")):
         where = f"storage {site.backups.block.storage} (type {storage.get('type', 'unknown')})"
-        return yes(f"{where} has no server; whether its files would outlive the cluster wasn't checked")
+        return Answer("not_there", f"{where} names no server, so its files may not outlive the cluster")
     guests = site.cluster.guests(deadline(READ))
     named = sorted(sid for sid, row in guests.items() if row.name and row.name == server.partition(".")[0])
     online = site.cluster.membership(deadline(READ)).online

@@ -287,8 +287,16 @@ def test_a_vzdump_file_is_not_restored_live() -> None:
         Lab(files=True).plan(live=True)
 
 
-@pytest.mark.parametrize("name", ["backups-recent", "backups-verified", "ha-guests-backed-up", "backup-server-outside"])
-def test_a_site_with_vzdump_files_is_ready(name: str) -> None:
-    """It has no server, and no verify job to make."""
+@pytest.mark.parametrize(
+    ("name", "verdict"),
+    [
+        ("backups-recent", "yes"),
+        ("ha-guests-backed-up", "yes"),
+        ("backups-verified", "not_there"),
+        ("backup-server-outside", "not_there"),
+    ],
+)
+def test_vzdump_files_fail_no_check(name: str, verdict: str) -> None:
+    """What only a backup server can show is not proven."""
     (check,) = (check for check in checks_about("backups") if check.name == name)
-    assert check.ask(Lab(files=True).observer).verdict == "yes"
+    assert check.ask(Lab(files=True).observer).verdict == verdict
