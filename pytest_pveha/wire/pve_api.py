@@ -22,7 +22,7 @@ import tenacity
 
 from pytest_pveha.clock import Clock, Deadline, Instant
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, TimedOut, Unreachable, UsageError, printable
-from pytest_pveha.wire import redaction
+from pytest_pveha.wire import ceph_json, redaction
 from pytest_pveha.wire.https import Adapter, Line, bracketed, hung_up, looks_like_page, protocol_error, root
 from pytest_pveha.wire.tcp import BACKSTOP, Address, reason
 from pytest_pveha.wire.tls import Trust
@@ -392,8 +392,8 @@ class _Serializer:
 
     def loads(self, response: requests.Response) -> Any:
         try:
-            body = _decoded(response.content)
-        except ValueError:
+            body = (ceph_json.loads if "/ceph/" in (response.url or "") else _decoded)(response.content)
+        except (ValueError, RecursionError):
             raise self._no_reply(response, "not JSON") from None
         if not isinstance(body, dict):
             raise self._no_reply(response, f"JSON, but no object: {type(body).__name__}")

@@ -200,3 +200,18 @@ def test_scrubbing_is_clean() -> None:
     states = [{"state_name": "active+clean+scrubbing", "count": 1}, {"state_name": "active+clean", "count": 127}]
     assert status({**DEGRADED, "pgmap": {"pgs_by_state": states, "num_pgs": 128}}).clean
     assert not status({**DEGRADED, "pgmap": {"pgs_by_state": states, "num_pgs": 129}}).clean
+
+
+@pytest.mark.parametrize("word", ["inf", "-inf", "nan", "-nan"])
+def test_a_float_that_is_not_finite_spoils_only_itself(word: str) -> None:
+    """Ceph 18.2.0 to 18.2.4 writes a bare inf in a healthy pool's read_balance. Texts stay as they are."""
+    dump, name = RECORDED["whole"]["osd dump"], f'a\\":{word},\\'
+    pools = [{**dump["pools"][0], "pool_name": name, "read_balance": {"score_acting": "?", "all": ["?", "?"]}}]
+
+    def read(**changes: Any) -> Any:
+        out = json.dumps({**dump, **changes}).replace('"?"', word)
+        return shell.osd_map(node(Shell(out=out)), LiveClock().deadline(5))
+
+    assert [pool.name for pool in read(pools=pools).pools.values()] == [name]
+    with pytest.raises(ProtocolError, match="full_ratio is"):
+        read(full_ratio="?")

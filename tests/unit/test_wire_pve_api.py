@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 
 import pytest
+import requests
 
 from pytest_pveha.clock import Deadline, Instant, LiveClock
-from pytest_pveha.errors import TimedOut, Unreachable, UsageError
-from pytest_pveha.wire.pve_api import Endpoint, PveApi, Trust, _plain, _words
+from pytest_pveha.errors import ProtocolError, TimedOut, Unreachable, UsageError
+from pytest_pveha.wire.pve_api import Endpoint, PveApi, Trust, _plain, _Serializer, _words
 from pytest_pveha.wire.ssh import Ssh, SshTarget, quote
 from pytest_pveha.wire.tcp import Hold
 
@@ -117,3 +119,17 @@ def test_trust_takes_fingerprints_as_people_write_them() -> None:
 def test_quote_makes_one_word_of_each_value() -> None:
     """Values cannot become commands."""
     assert quote("qm", "start", 101, "; rm -rf /") == "qm start 101 '; rm -rf /'"
+
+
+def test_only_a_reply_about_ceph_may_have_a_bare_nan() -> None:
+    """Ceph writes floats that JSON doesn't have."""
+
+    def loaded(path: str) -> Any:
+        response = requests.Response()
+        response.status_code, response.url = 200, f"https://n1:8006/api2/json{path}"
+        response._content = b'{"data": {"progress": -nan, "epoch": 7}}'
+        return _Serializer("n1", "PVE").loads(response)
+
+    assert loaded("/cluster/ceph/status")["epoch"] == 7
+    with pytest.raises(ProtocolError):
+        loaded("/cluster/status")

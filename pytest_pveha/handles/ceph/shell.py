@@ -6,7 +6,6 @@ process of ours hangs there.
 
 from __future__ import annotations
 
-import json
 from typing import Any, Final
 
 from pytest_pveha.clock import Deadline
@@ -30,6 +29,7 @@ from pytest_pveha.handles.ceph.status import CephStatus, status_of
 from pytest_pveha.handles.json_reply import JsonObject, an_object, some_rows
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote
+from pytest_pveha.wire import ceph_json
 
 PATIENCE: Final = 8
 """Seconds that the command may take to find a quorum of mons, and to get its answer."""
@@ -165,6 +165,6 @@ def _told(node: Node, deadline: Deadline, *command: str) -> Any:
     if len(result.stdout) > _LARGEST:
         raise ProtocolError(f"{where} sent {len(result.stdout)} bytes, more than is accepted")
     try:
-        return json.loads(result.stdout)
+        return ceph_json.loads(result.stdout)
     except (ValueError, RecursionError) as error:
         raise ProtocolError(f"{where} did not answer in JSON: {result.stdout[:60]!r}") from error
