@@ -104,22 +104,35 @@ def _flags(observer: Observer) -> Answer:
 
 @check(
     "ceph-copies",
-    "No pool accepts writes with only one copy left",
-    "`ceph osd pool set POOL min_size 2`",
+    "No pool accepts writes without redundancy",
+    "`ceph osd pool ls detail` shows each pool's settings",
     blocks=True,
     about="ceph",
 )
 def _copies(observer: Observer) -> Answer:
-    """If a pool accepts writes with one copy left, the next failure loses acknowledged data. No test may cause that."""
+    """If a pool accepts writes without redundancy, the next failure loses acknowledged data. No test may cause that."""
     pools = _osd_map(observer).pools
     if not pools:
         return cant_tell("Ceph lists no pool")
-    bad = [f"{pool.name}: size {pool.size}, min_size {pool.min_size}" for pool in pools.values() if _risky(pool)]
+    bad = [_risk(pool) for pool in pools.values() if pool.min_size <= pool.needed]
     return no("; ".join(bad)) if bad else yes("; ".join(_promise(pool) for pool in pools.values()))
 
 
-def _risky(pool: Pool) -> bool:
-    return pool.size < 2 or (pool.min_size < 2 if not pool.erasure else pool.min_size <= pool.needed)
+def _risk(pool: Pool) -> str:
+    """Say what is wrong with a pool that accepts writes without redundancy, and what helps."""
+    safe, spare = pool.needed + 1, pool.size - pool.needed
+    raise_it = f"`ceph osd pool set {pool.name} min_size {safe}`"
+    if not pool.erasure:
+        more = f"`ceph osd pool set {pool.name} size 3` and " if spare < 2 else ""
+        return f"{pool.name}: size {pool.size}, min_size {pool.min_size}; run {more}{raise_it}"
+    what = f"{pool.name} is erasure-coded {pool.needed}+{spare} with min_size {pool.min_size}"
+    if spare >= 2:
+        return f"{what}, so it accepts writes with no chunk to spare; run {raise_it}"
+    return (
+        f"{what}: after one failure it accepts writes with no chunk to spare, and with min_size {safe} one failure "
+        f"would stop it. A pool's profile can't be changed, so move its data to a pool with at least 2 coding chunks "
+        f"({pool.needed}+2 needs {pool.needed + 2} failure domains) or with 3 replicas"
+    )
 
 
 def _promise(pool: Pool) -> str:
@@ -294,7 +307,8 @@ def _together(maps: CephMap, pool: Pool, kind: str) -> str:
     for name, osds in domains.items():
         dead = [pg for pg in maps.pgs if pg.pool == pool.id and len(set(pg.acting) - osds) < pool.min_size]
         if dead:
-            return f"without {kind} {name} {len(dead)} placement groups would serve nothing"
+            why = f", as under any rule: min_size is {pool.min_size} of {pool.size}" * (pool.min_size == pool.size)
+            return f"without {kind} {name} {len(dead)} placement groups would serve nothing{why}"
     return ""
 
 

@@ -533,3 +533,29 @@ def test_complaints_that_outlast_their_cause_needn_t_be_gone_after_a_test(name: 
     told = whole("whole")
     complaint(name)(told)
     assert CHECKS["ceph-complaints"].ask_again(observer(told)).verdict == verdict
+
+
+@pytest.mark.parametrize(
+    ("k", "m", "min_size", "verdict", "words"),
+    [
+        (
+            2,
+            1,
+            2,
+            "no",
+            "erasure-coded 2+1 with min_size 2: after one failure it accepts writes with no chunk to spare",
+        ),
+        (2, 1, 2, "no", "move its data to a pool with at least 2 coding chunks"),
+        (4, 2, 4, "no", "`ceph osd pool set vmdata min_size 5`"),
+        (2, 2, 3, "yes", "vmdata 4/3"),
+    ],
+)
+def test_an_erasure_coded_pool_gets_a_remedy_that_helps(
+    k: int, m: int, min_size: int, verdict: str, words: str
+) -> None:
+    check = CHECKS["ceph-copies"]
+    pools = each("osd dump", "pools", type=3, size=k + m, min_size=min_size, erasure_code_profile="p")
+    found, saw = answer(check, pools, put("osd dump/erasure_code_profiles", {"p": {"k": str(k), "m": str(m)}}))
+    assert found == verdict
+    assert words in saw
+    assert "min_size 2`" not in saw + check.advice

@@ -32,8 +32,8 @@ def _once_it_runs(site: Site, act: Callable[[Ceph], None]) -> None:
     caught_by="suites/storage/test_ceph_host_loss.py::test_ceph_survives_the_loss_of_a_host[other-1]",
     verdict="not proven",
     cause=(
-        r"No pool accepts writes with only one copy left: .*ceph-vm: size 3, min_size 1 \(`ceph osd pool set POOL "
-        "min_size"
+        "No pool accepts writes without redundancy: .*ceph-vm: size 3, min_size 1; run `ceph osd pool set ceph-vm "
+        "min_size 2`"
     ),
     site="ceph for guests",
 )
