@@ -156,7 +156,7 @@ guests:
 objectives:
   tiers:
     gold: {rto: 4 min, rpo: 0 s, write_stall: 60 s}
-    silver: {rto: 10 min, rpo: 15 min, write_stall: 2 min}
+    silver: {rto: 10 min, rpo: 20 min, write_stall: 2 min}
   # other objectives for one test, by its function's name without test_
   scenarios:
     power_loss_of_one_node:

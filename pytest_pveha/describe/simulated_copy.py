@@ -10,10 +10,10 @@ from typing import Any
 
 from pytest_pveha.describe.draft import Draft
 from pytest_pveha.describe.source import Source
-from pytest_pveha.describe.storage_blocks import minutes_between
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles import bonds, ring_cards
 from pytest_pveha.handles.ceph import shell
+from pytest_pveha.handles.ha_rules import avoids
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.storages import Defined
 
@@ -139,7 +139,8 @@ def _guest(source: Source, sid: str, storages: set[str]) -> dict[str, Any]:
 
 def _rules(source: Source) -> dict[str, Any]:
     rules: dict[str, Any] = {}
-    for name, rule in source.ha.followed.items():
+    for name in source.ha.followed:
+        rule = (source.ha.rules or {})[name]
         guests = [sid for sid in rule.get("resources", "").split(",") if sid in source.guests]
         affinity = "node" if rule.get("type") == "node-affinity" else rule.get("affinity", "")
         if not guests or affinity not in ("node", "positive", "negative"):
@@ -147,7 +148,8 @@ def _rules(source: Source) -> dict[str, Any]:
         rules[_slug(name)] = {"affinity": affinity, "guests": guests}
         if affinity == "node":
             strict = {"strict": True} if rule.get("strict") == "1" else {}
-            rules[_slug(name)] |= {"nodes": _priorities(rule.get("nodes", "")), **strict}
+            avoid = {"avoid": True} if avoids(rule) else {}
+            rules[_slug(name)] |= {"nodes": _priorities(rule.get("nodes", "")), **strict, **avoid}
     return rules
 
 
@@ -164,18 +166,14 @@ def _priorities(nodes: str) -> dict[str, int]:
 
 
 def _replication(source: Source, guests: list[dict[str, Any]], storages: Mapping[str, Any]) -> list[dict[str, Any]]:
-    """Return the jobs of guests on ZFS; the simulator's intervals are at most an hour."""
+    """Return the jobs of guests on ZFS."""
     on_zfs = {
         guest["id"].partition(":")[2]: guest["id"]
         for guest in guests
         if storages.get(guest.get("storage", ""), {}).get("type") == "zfs"
     }
     return [
-        {
-            "guest": on_zfs[str(job.vmid)],
-            "target": job.target,
-            "minutes": min(60, max(1, minutes_between(job.schedule))),
-        }
+        {"guest": on_zfs[str(job.vmid)], "target": job.target, "schedule": job.schedule}
         for job in source.jobs.values()
         if str(job.vmid) in on_zfs
     ]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import re
+import math
 from contextlib import suppress
 
 from pytest_pveha.describe.draft import Draft
@@ -12,13 +12,12 @@ from pytest_pveha.handles.backups import Backups
 from pytest_pveha.handles.ceph import Ceph, shell
 from pytest_pveha.handles.ceph.api import has_none
 from pytest_pveha.handles.json_reply import JsonObject, some_rows
+from pytest_pveha.handles.replication import Replication
 from pytest_pveha.handles.storages import HOLDS_GUESTS, SERVED, Defined
 from pytest_pveha.inventory.storage import Backup
 
 _ROOMS = ("room", "datacenter", "rack")
 """Buckets of Ceph's CRUSH map that are failure domains above hosts, in the order to look for them."""
-_EVERY = re.compile(r"(?:\*:0)?/(\d+)|\*/(\d+)")
-"""Schedules like ``*/15`` and ``*:0/15`` (pve-guest-common; pvesr(1), calendar events)."""
 _COPIES = 100
 """Guest numbers to reserve for restored copies."""
 
@@ -120,13 +119,9 @@ def replication(source: Source, draft: Draft) -> None:
         jobs = [job for job in source.jobs.values() if job.vmid in tested]
         if not jobs:
             return
-        minutes = max(minutes_between(job.schedule) for job in jobs)
+        schedules = Replication(source.api)
+        intervals = {job.id: schedules.interval(job.schedule, source.deadline) for job in jobs}
+        if ending := [job for job, seconds in intervals.items() if math.isinf(seconds)]:
+            raise SiteError(f"the schedule of replication job {ending[0]} has no more runs, or soon won't")
+        minutes = round(max(intervals.values()) / 60)
         draft.put("replication", "max_age", value=f"{2 * minutes} min", guess="twice the longest interval of a job")
-
-
-def minutes_between(schedule: str) -> int:
-    """Return the minutes between two runs of a replication job; a day for schedules without a plain interval."""
-    match = _EVERY.fullmatch(schedule.strip())
-    if match:
-        return int(match[1] or match[2])
-    return 60 if schedule == "hourly" else 24 * 60

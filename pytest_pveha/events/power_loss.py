@@ -72,7 +72,7 @@ def power_loss(
     if site.has_ceph:
         run.watch_ceph()
     if before.replicated:
-        run.expect(replication.synced(before.replicated), within="40 min", topic="replicas")
+        run.expect(replication.synced(before.replicated, trigger=True), within="40 min", topic="replicas")
     with faults.power_cut(victim):
         run.expect(ha.membership_lost(victim), within="1 min")
         if outlook is not None:
@@ -96,7 +96,7 @@ def power_loss(
     run.hold("8 min")
     run.expect(homes.reached(lost), within="30 s", topic="homes")
     if before.replicated:
-        run.expect(replication.synced(before.replicated), within="40 min", topic="replicas")
+        run.expect(replication.synced(before.replicated, trigger=True), within="40 min", topic="replicas")
     run.expect(ha.answering(guests), within="10 min")
     return before
 

@@ -15,6 +15,7 @@ from pytest_pveha.clock import SECOND, Deadline, Instant
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles import access, services, vm_counts
 from pytest_pveha.handles.guest_devices import Hardware, hardware
+from pytest_pveha.handles.ha_rules import avoids, unknown
 from pytest_pveha.handles.json_reply import JsonObject, an_object, kind, once, some_rows
 from pytest_pveha.handles.node import Node
 from pytest_pveha.wire.pve_api import PveApi, Reply, api_path
@@ -173,15 +174,57 @@ class Rules:
     resources: Mapping[str, Mapping[str, str]]
     broken: Mapping[str, str] = field(default_factory=dict)
     """Enabled rules that HA ignores, each with the reason (pve-ha-manager, Rules.pm)."""
+    nodes: frozenset[str] = frozenset()
+    """All nodes of the cluster, if a rule names nodes to avoid."""
 
     @property
-    def followed(self) -> dict[str, Mapping[str, str]]:
-        """Return the rules in force, by name."""
+    def _in_force(self) -> dict[str, Mapping[str, str]]:
         return {
             name: rule
             for name, rule in (self.rules or {}).items()
             if not _set(rule.get("disable")) and name not in self.broken
         }
+
+    @property
+    def followed(self) -> dict[str, Mapping[str, str]]:
+        """Return the rules in force that we understand, by name.
+
+        A negative node affinity is returned as HA reads it: as a positive one for all other nodes (pve-ha-manager,
+        Rules/NodeAffinity.pm, invert_negative_node_affinity_rules).
+        """
+        return {
+            name: {
+                **rule,
+                "affinity": "positive",
+                "nodes": ",".join(sorted(self.nodes - _names(rule.get("nodes", "")))),
+            }
+            if avoids(rule)
+            else rule
+            for name, rule in self._in_force.items()
+            if not unknown(rule)
+        }
+
+    def untold(self) -> dict[str, str]:
+        """Return why we can't tell where HA places a service, for those under a rule that we don't understand.
+
+        This includes the services that are kept together with them. A rule that names no service that we know may be
+        about any.
+        """
+        untold: dict[str, str] = {}
+        for name, rule in self._in_force.items():
+            if settings := unknown(rule):
+                sids = self.resources.keys() & rule.get("resources", "").split(",") or self.resources.keys()
+                untold |= dict.fromkeys(
+                    sids, f"HA rule {name} has {settings}, which this version of pveha doesn't know"
+                )
+        bundles = [
+            set(rule.get("resources", "").split(","))
+            for rule in self.followed.values()
+            if untold and rule["type"] == "resource-affinity" and rule.get("affinity") == "positive"
+        ]
+        while partly := [sids for sids in bundles if sids & untold.keys() and sids - untold.keys()]:
+            untold = dict.fromkeys(partly[0], untold[min(partly[0] & untold.keys())]) | untold
+        return {sid: f"where HA places {sid} can't be told: {why}" for sid, why in sorted(untold.items())}
 
     def candidates(self) -> dict[str, frozenset[str]]:
         """Return the only nodes that a service may run on, for services with a strict rule or a restricted group."""
@@ -366,11 +409,13 @@ class Cluster:
         """Return HA's configured rules (PVE 9), groups (before PVE 9) and resources."""
         rules = self._version_has("/cluster/ha/rules", deadline)
         groups = self._version_has("/cluster/ha/groups", deadline)
+        settings = _settings([_flat(row) for row in rules or ()], "rule")
         return Rules(
-            None if rules is None else _settings(rules, "rule"),
+            None if rules is None else settings,
             None if groups is None else _settings(groups, "group"),
             _settings(self._rows("/cluster/ha/resources", deadline), "sid"),
             {row.word("rule"): _errors(row) for row in rules or () if row.values.get("errors")},
+            frozenset(self.membership(deadline).online if any(map(avoids, settings.values())) else ()),
         )
 
     def wanted(self, deadline: Deadline) -> dict[str, str]:
@@ -664,6 +709,12 @@ def _settings(rows: list[JsonObject], key: str) -> dict[str, dict[str, str]]:
     """Return each row's settings, by the row's name."""
     where = rows[0].where if rows else ""
     return once(((row.word(key), row.texts(without=(key, *_NO_SETTING))) for row in rows), where)
+
+
+def _flat(row: JsonObject) -> JsonObject:
+    """Return the row with lists, objects and fractions as texts, so that an unknown setting spoils only its rule."""
+    texts = {key: ascii(value) for key, value in row.values.items() if isinstance(value, list | dict | float)}
+    return JsonObject(row.where, {**row.values, **texts, "rule": row.word("rule")})
 
 
 def _errors(row: JsonObject) -> str:

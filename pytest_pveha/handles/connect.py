@@ -62,6 +62,7 @@ def connect(inventory: Inventory, clock: Clock) -> Site:
         served={name: storage.redundant for name, storage in inventory.model.storages.items()},
         replica_age=inventory.model.replication.max_age if inventory.model.replication else None,
         replicated=frozenset(inventory.model.replication.guests if inventory.model.replication else ()),
+        replica_rpo=_replica_rpo(inventory),
         probes_per_second=inventory.model.site.probes_per_second,
         has_ceph=inventory.model.ceph is not None,
         ceph_networks={
@@ -74,6 +75,15 @@ def connect(inventory: Inventory, clock: Clock) -> Site:
             name: _operator(switch.operator) for name, switch in inventory.model.switches.items() if switch.operator
         },
     )
+
+
+def _replica_rpo(inventory: Inventory) -> dict[str, float]:
+    """Return each guest's RPO, as the test of its failover to a replica claims it."""
+    model = inventory.model
+    if model.replication is None:
+        return {}
+    scenario = "dr_procedure" if model.replication.manual_failover else "failover_to_a_replica"
+    return {guest.id: model.objectives.tier(guest.tier, scenario).rpo for guest in model.guests}
 
 
 def layout_of(inventory: Inventory) -> Layout:

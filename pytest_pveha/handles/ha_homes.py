@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 
 from pytest_pveha.handles.cluster import Rules
+from pytest_pveha.handles.ha_rules import avoids
 
 NOWHERE: frozenset[str] = frozenset()
 """The service stays where it is."""
@@ -139,8 +140,8 @@ def places_after(rules: Rules, nodes: Collection[str], left: str) -> dict[str, f
 
 
 def strangers(rules: Rules, nodes: Collection[str]) -> list[tuple[str, frozenset[str]]]:
-    """Return the unknown nodes that a rule in force or a group in use names."""
-    named = {f"rule {name}": rule for name, rule in rules.followed.items()}
+    """Return the unknown nodes that a rule in force or a group in use offers to its services."""
+    named = {f"rule {name}": rule for name, rule in rules.followed.items() if not avoids((rules.rules or {})[name])}
     used = {resource.get("group", "") for resource in rules.resources.values()}
     named |= {f"group {name}": group for name, group in (rules.groups or {}).items() if name in used}
     unknown = {name: _priorities(row.get("nodes", "")).keys() - set(nodes) for name, row in sorted(named.items())}

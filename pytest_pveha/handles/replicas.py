@@ -52,14 +52,20 @@ class Replicas(Guests):
         """Return the nodes to which that guest is replicated."""
         return frozenset(job.target for job in self.reports[sid].jobs)
 
-    def last_sync(self, sid: str) -> int:
-        """Return the start of that guest's last successful sync before the fault, of its newest job."""
-        return max((job.last_sync for job in self.reports[sid].jobs), default=0)
+    def last_sync(self, sid: str, node: str | None = None) -> int:
+        """Return the start of that guest's last successful sync before the fault: to that node, or else to any."""
+        return max((job.last_sync for job in self.reports[sid].jobs if node in (None, job.target)), default=0)
 
     def hear(self, sid: str, home: str, jobs: Iterable[Status]) -> None:
-        """Store a newer report of that guest's jobs if it is from the same node; others don't know earlier syncs."""
-        if home == self.reports[sid].home:
-            self.reports = {**self.reports, sid: replace(self.reports[sid], jobs=tuple(jobs))}
+        """Store a newer report of that guest's jobs if it is from the same node; others don't know earlier syncs.
+
+        Each job keeps its longest duration, because a run out of schedule has less to copy than the usual ones.
+        """
+        report = self.reports[sid]
+        if home == report.home:
+            took = {job.id: job.duration for job in report.jobs}
+            heard = tuple(replace(job, duration=max(job.duration, took.get(job.id, 0.0))) for job in jobs)
+            self.reports = {**self.reports, sid: replace(report, jobs=heard)}
 
     def before(self, snapshots: Iterable[Snapshot], moment: int) -> tuple[Snapshot, ...]:
         """Return the snapshots that may have been made before that moment (mono ns)."""
@@ -83,6 +89,6 @@ class Replicas(Guests):
     def note(self, write: Callable[[str, dict[str, Any]], object], sid: str, node: str, snapshot: Snapshot) -> None:
         """Write to the journal which copy the guest started from, and the bounds (mono ns) of its data's age."""
         low, high = self._bounds(sid, snapshot)
-        what = {"what": f"replica/{sid}@{node}", "old": str(self.last_sync(sid)), "new": str(snapshot.epoch)}
+        what = {"what": f"replica/{sid}@{node}", "old": str(self.last_sync(sid, node)), "new": str(snapshot.epoch)}
         source = f"{snapshot.volume} by the clock of {self.reports[sid].home}"
         write("seen", {**what, "low": low, "high": high, "source": source})

@@ -7,11 +7,12 @@ ReplicationState.pm). The snapshots on a node show which copies it really has.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
+from pytest_pveha.handles import schedules
 from pytest_pveha.handles.json_reply import JsonObject, once, some_rows
 from pytest_pveha.handles.node import Node
 from pytest_pveha.wire.pve_api import PveApi, api_path
@@ -21,6 +22,8 @@ _SNAPSHOT = re.compile(r"(\S*?(?:vm|subvol|basevol)-(\d+)-disk-\S+?)@__replicate
 
 Source: ReplicationState.pm, replication_snapshot_name.
 """
+_SCHEDULE = "*/15"
+"""The schedule of a job that has none (ReplicationConfig.pm)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +54,9 @@ class Status:
     error: str
     running: bool
     disabled: bool
+    schedule: str
+    duration: float
+    """Seconds that the last run took; 0 if it failed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,10 +73,11 @@ class Snapshot:
 
 
 class Replication:
-    """Replication through the API. Keeps no state."""
+    """Replication through the API. Remembers only the intervals of schedules."""
 
     def __init__(self, api: PveApi) -> None:
         self._api = api
+        self._intervals: dict[str, float] = {}
 
     def jobs(self, deadline: Deadline) -> dict[str, Job]:
         """Return every job of the cluster by its id. Without the privilege VM.Audit, PVE lists none."""
@@ -83,6 +90,17 @@ class Replication:
         path = api_path("nodes", node, "replication")
         rows = some_rows(self._api.get(path, deadline=deadline).value, f"GET {path}")
         return once(((row.word("id"), _status(row)) for row in rows), f"GET {path}")
+
+    def interval(self, schedule: str, deadline: Callable[[], Deadline]) -> float:
+        """Return the most seconds between two runs of a job with that schedule; infinite if its runs end."""
+        if schedule not in self._intervals:
+            self._intervals[schedule] = schedules.longest_interval(self._api, schedule, deadline)
+        return self._intervals[schedule]
+
+
+def run_soon(node: Node, job: str, deadline: Deadline) -> None:
+    """Let that node's scheduler run the job in its next round. Unlike the API, this needs no privilege of our token."""
+    node.act(deadline, "pvesr", "schedule-now", job)
 
 
 def snapshots(node: Node, deadline: Deadline) -> tuple[Snapshot, ...]:
@@ -117,7 +135,7 @@ def _job(row: JsonObject) -> Job:
         row.count("guest"),
         row.word("source", ""),
         row.name("target"),
-        row.word("schedule", "*/15"),
+        row.word("schedule", "") or _SCHEDULE,
         row.truth("disable", False),
         bool(row.word("remove_job", "")),
     )
@@ -137,4 +155,6 @@ def _status(row: JsonObject) -> Status:
         row.word("error", ""),
         bool(row.count("pid", 0)),
         row.truth("disable", False),
+        row.word("schedule", "") or _SCHEDULE,
+        0.0 if row.count("fail_count", 0) else row.number("duration", 0.0),
     )

@@ -47,6 +47,8 @@ class Site:
     """Maximum age of a replica in seconds; None if replication isn't in scope."""
     replicated: frozenset[str] = frozenset()
     """Guests that must be replicated; if empty, all guests with replication jobs."""
+    replica_rpo: Mapping[str, float] = field(default_factory=dict)
+    """Guest → the seconds of writes that a failover to a replica may lose."""
     probes_per_second: int = 10
     """How often each guest is probed around a fault. One such period is the accuracy of all measured times."""
     has_ceph: bool = False

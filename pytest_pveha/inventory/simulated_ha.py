@@ -24,6 +24,8 @@ class SimulatedRule(Block):
     """For `node`: the nodes. The highest priority wins."""
     strict: bool = False
     """For `node`: the guests never run on other nodes."""
+    avoid: bool = False
+    """For `node`: a negative node affinity. The guests belong on all nodes except these."""
 
 
 class SimulatedGroup(Block):
@@ -46,6 +48,7 @@ def rules_spec(rules: Mapping[Slug, SimulatedRule]) -> list[dict[str, Any]]:
             "guests": list(rule.guests),
             "nodes": _members(rule.nodes),
             "strict": rule.strict,
+            **({"avoid": True} if rule.avoid else {}),
         }
         for name, rule in rules.items()
     ]

@@ -38,6 +38,8 @@ class SimulatedReplication(Block):
     """The node that gets the replica."""
     minutes: Annotated[int, Field(ge=1, le=60)] = 15
     """Time between two runs."""
+    schedule: str | None = None
+    """A calendar event as in Proxmox VE, such as `mon..fri */2:00`. Replaces `minutes`."""
     seconds: PositiveDuration = 4.0
     """Duration of a run."""
     disable: bool = False

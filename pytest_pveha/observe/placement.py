@@ -28,13 +28,15 @@ def by_the_rules(guests: Guests) -> Condition:
         absent = sorted(sid for sid in guests.sids if sid not in where)
         if absent:
             return no(f"not started: {', '.join(absent)}")
-        may = rightful(rules, online)
+        may, untold = rightful(rules, online), rules.untold()
         wrong = [
             f"{sid} is on {where[sid]}, and by its rules belongs on {' or '.join(sorted(may[sid])) or 'no node'}"
             for sid in guests.sids
-            if sid in may and where[sid] not in may[sid]
+            if sid in may and sid not in untold and where[sid] not in may[sid]
         ]
         wrong += [broken for together, sids in company(rules) if (broken := _parted_or_met(together, sids, where))]
+        if not wrong and (reasons := [untold[sid] for sid in guests.sids if sid in untold]):
+            return cant_tell("; ".join(reasons))
         return no("; ".join(wrong)) if wrong else yes(f"{len(guests)} guests are where their rules allow")
 
     return Condition(f"{len(guests)} guests are where HA's rules allow them to be", ask)

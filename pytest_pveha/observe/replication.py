@@ -2,14 +2,52 @@
 
 from __future__ import annotations
 
+import math
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+
 from pytest_pveha.clock import SECOND
 from pytest_pveha.handles import replication
 from pytest_pveha.handles.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.replicas import Replicas
+from pytest_pveha.handles.replication import Status
+from pytest_pveha.handles.site import Site
 from pytest_pveha.observe import ha
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, each_of
 from pytest_pveha.observe.observer import READ, Observer
+
+_ROUND = 60
+"""Seconds between two rounds of pvescheduler."""
+
+
+@dataclass(frozen=True, slots=True)
+class Lag:
+    """How far a job's replica falls behind: a run's snapshot is the newest there until the next run has ended."""
+
+    job: Status
+    interval: float
+
+    @property
+    def seconds(self) -> float:
+        """The replica's greatest age; infinite if the schedule ends."""
+        return self.interval + self.job.duration
+
+    def __str__(self) -> str:
+        job = f"job {self.job.id} to {self.job.target} has the schedule `{self.job.schedule}`"
+        if math.isinf(self.interval):
+            return f"{job}, whose runs come to an end"
+        return f"{job}, with up to {self.interval / 60:.0f} min between two runs, and took {self.job.duration:.0f} s"
+
+
+def worst_lag(site: Site, jobs: Iterable[Status], places: Collection[str]) -> Lag:
+    """Return the greatest lag of a guest's jobs to the nodes where it may start.
+
+    If no job goes there, operators move the guest and can choose, so the least lag of all counts.
+    """
+    lags = [Lag(job, site.replication.interval(job.schedule, lambda: site.clock.deadline(READ))) for job in jobs]
+    there = [lag for lag in lags if lag.job.target in places]
+    return max(there, key=lambda lag: lag.seconds) if there else min(lags, key=lambda lag: lag.seconds)
 
 
 def on_replicas(replicas: Replicas, nodes: Nodes) -> Condition:
@@ -23,13 +61,18 @@ def on_replicas(replicas: Replicas, nodes: Nodes) -> Condition:
 
 
 def started_from(replicas: Replicas) -> Condition:
-    """Write what each guest has started from: its job's newest snapshot from before the fault, on its present node."""
+    """Write what each guest has started from: its job's newest snapshot from before the fault, on its present node.
+
+    Also writes how old a replica would have been at the worst moment for the fault.
+    """
 
     def ask(observer: Observer) -> Answer:
         view = observer.look()
         if (manager := view.manager) is None:
             return view.unseen()
         sources = []
+        site = observer.site
+        may = site.cluster.ha_rules(site.clock.deadline(READ)).candidates() if replicas else {}
         for guest in replicas:
             where = manager.services[guest.sid].node if guest.sid in manager.services else ""
             if where not in observer.site.nodes or where == replicas.homes[guest.sid]:
@@ -45,6 +88,10 @@ def started_from(replicas: Replicas) -> Condition:
                 snapshots.values(), key=lambda snapshot: snapshot.created
             )  # the guest is as old as its oldest disk
             replicas.note(observer.write, guest.sid, where, oldest)
+            if jobs := replicas.reports[guest.sid].jobs:
+                lag = worst_lag(site, jobs, {where, *may.get(guest.sid, site.nodes.names)})
+                now = site.clock.now()
+                observer.note(f"replica_lag/{guest.sid}", f"{lag.seconds:.1f}", now, now, str(lag))
             sources.append(f"{guest.sid} on {where} from {oldest.epoch}")
         return yes("; ".join(sources) or "no guest is replicated by the cluster's jobs")
 
@@ -70,8 +117,12 @@ def turned_round(replicas: Replicas) -> Condition:
     return Condition("the replication jobs turn round", ask)
 
 
-def synced(replicas: Replicas) -> Condition:
-    """Each guest's jobs have run well since the first question, so the replicas have what it wrote until then."""
+def synced(replicas: Replicas, *, trigger: bool = False) -> Condition:
+    """Each guest's jobs have run well since the first question, so the replicas have what it wrote until then.
+
+    Args:
+        trigger: run each job once out of schedule, unless it is due within a minute.
+    """
     first: list[float] = []
 
     def ask(observer: Observer) -> Answer:
@@ -79,20 +130,31 @@ def synced(replicas: Replicas) -> Condition:
         view = observer.look()
         if (manager := view.manager) is None:
             return view.unseen()
-        late = []
+        late: list[str] = []
+        queued: list[str] = []
         for guest in replicas:
             node = observer.site.nodes[manager.services[guest.sid].node]
-            since = first[0] + node.clock_offset(observer.site.clock.deadline(READ)).offset
+            offset = node.clock_offset(observer.site.clock.deadline(READ)).offset
+            since, now = first[0] + offset + 1, first[-1] + offset  # a job's times are whole seconds, rounded down
             vmid = int(guest.sid.partition(":")[2])
             jobs = observer.site.replication.on(node.name, observer.site.clock.deadline(READ)).values()
             mine = [job for job in jobs if job.vmid == vmid and not job.disabled]
             replicas.hear(guest.sid, node.name, mine)
             late += [f"{guest.sid} has no job on {node.name}"] * (not mine)
-            late += [
-                f"job {job.id} on {node.name} has {job.fail_count} failures and last ran well at {job.last_sync}"
-                for job in mine
-                if job.fail_count or job.last_sync <= since + 1  # whole seconds, rounded down
-            ]
-        return no("; ".join(late)) if late else yes("every job has run well since")
+            for job in mine:
+                if not job.fail_count and job.last_sync > since:
+                    continue
+                # the command waits for the guest's lock, which a run of any of its jobs holds
+                idle = not any(other.running for other in mine)
+                if trigger and idle and 0 < job.last_try <= since and not 0 < job.next_sync <= now + _ROUND:
+                    replication.run_soon(node, job.id, observer.site.clock.deadline(READ))
+                if not job.fail_count and any(other.running for other in jobs):  # a node runs one job at a time
+                    queued.append(f"job {job.id} on {node.name} is running, or waits for one that is")
+                else:
+                    failures = f"{job.fail_count} failures"
+                    late.append(f"job {job.id} on {node.name} has {failures} and last ran well at {job.last_sync}")
+        if late:
+            return no("; ".join(late))
+        return cant_tell("; ".join(queued)) if queued else yes("every job has run well since")
 
     return Condition("every guest was replicated again", ask)

@@ -389,6 +389,17 @@ def _rules(observer: Observer) -> Answer:
 
 
 @check(
+    "rules-known",
+    "We understand every HA rule",
+    "`ha-manager rules config`; update pytest-pveha, or remove the setting from the rule",
+)
+def _rules_known(observer: Observer) -> Answer:
+    """This doesn't block all tests: the interlock refuses only faults that make HA move a guest of such a rule."""
+    untold = observer.site.cluster.ha_rules(observer.site.clock.deadline(READ)).untold()
+    return cant_tell("; ".join(list(untold.values())[:4])) if untold else yes("every key and value is known")
+
+
+@check(
     "homes",
     "HA moves guests back to the nodes that the inventory prefers",
     "`ha-manager set SID --failback 1`, or another rule; or correct `preferred_node` in the inventory",
@@ -399,10 +410,14 @@ def brought_home(observer: Observer) -> Answer:
     site = observer.site
     rules = site.cluster.ha_rules(site.clock.deadline(READ))
     preferred = {guest.sid: guest.preferred_node for guest in site.guests if guest.preferred_node is not None}
+    untold = {sid: why for sid, why in rules.untold().items() if sid in preferred}
     wrong = [
         f"{sid} isn't moved back to {preferred[sid]}, which the inventory prefers: {why}"
         for sid, why in kept_away(rules, site.nodes.names, preferred).items()
+        if sid not in untold
     ]
+    if untold and not wrong:
+        return cant_tell("; ".join(untold.values()))
     return no("; ".join(wrong)) if wrong else yes("no rule keeps a guest from the node that the inventory prefers")
 
 

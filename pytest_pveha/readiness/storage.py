@@ -9,16 +9,20 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from functools import partial
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.handles import access, storages
+from pytest_pveha.handles.cluster import Manager
 from pytest_pveha.handles.guest_devices import Drive
 from pytest_pveha.handles.replication import Job, Status
 from pytest_pveha.handles.storages import HOLDS_GUESTS, Defined, Found
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, yes
 from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.replication import worst_lag
 from pytest_pveha.observe.storages import PATIENT
 from pytest_pveha.readiness.check import check
+from pytest_pveha.readiness.placed import Places, wherever_allowed
 
 FULL = 0.9
 """Share from which a storage counts as nearly full: thin volumes grow silently, and ZFS needs free space to work."""
@@ -47,18 +51,22 @@ def disks(observer: Observer) -> Answer:
 
     A medium that PVE recreates at each start only needs a storage of that name on each node.
     """
-    site, deadline = observer.site, observer.site.clock.deadline
     view = observer.look()
     if view.manager is None:
         return view.unseen()
+    return wherever_allowed(observer, partial(_disks, observer, view.manager))
+
+
+def _disks(observer: Observer, manager: Manager, may: Places) -> Answer:
+    site, deadline = observer.site, observer.site.clock.deadline
     defined: dict[str, Defined] | None = None
     jobs: dict[str, Job] | None = None
     wrong: list[str] = []
     untold: list[str] = []
     shared: list[_Shared] = []
-    may, there = site.cluster.ha_rules(deadline(READ)).candidates(), frozenset(site.nodes.names)
+    there = frozenset(site.nodes.names)
     for guest in site.guests:
-        service = view.manager.services.get(guest.sid)
+        service = manager.services.get(guest.sid)
         if service is None:
             continue
         nodes = may.get(guest.sid, there) & there
@@ -221,6 +229,44 @@ def _troubles(sid: str, jobs: list[Status], now: float, oldest: float, failures:
             yield f"job {job.id} has failed {job.fail_count} times: {job.error[:100] or 'it does not say why'}"
         elif now - job.last_sync > oldest:
             yield f"job {job.id} last succeeded {now - job.last_sync:.0f} s ago, and the limit is {oldest:g} s"
+
+
+@check(
+    "replica-rpo",
+    "Replication runs often enough for each guest's RPO",
+    "`pvesr update JOB --schedule …` with a shorter interval, or a longer `rpo` for the guest's tier",
+)
+def replica_rpo(observer: Observer) -> Answer:
+    """A node may fail just before a run ends, so the longest interval plus a run's duration must be within the RPO."""
+    if observer.site.replica_age is None:
+        return yes("the inventory has no replication block")
+    view = observer.look()
+    if view.manager is None:
+        return view.unseen()
+    return wherever_allowed(observer, partial(_replica_rpo, observer, view.manager))
+
+
+def _replica_rpo(observer: Observer, manager: Manager, may: Places) -> Answer:
+    site, deadline = observer.site, observer.site.clock.deadline
+    homes = {sid: manager.services[sid].node for sid in site.guests.sids if sid in manager.services}
+    reports = {node: site.replication.on(node, deadline(READ)).values() for node in sorted({*homes.values()})}
+    wrong, untold, lags = [], [], []
+    for sid, home in homes.items():
+        jobs = [job for job in reports[home] if sid.endswith(f":{job.vmid}") and not job.disabled]
+        if not jobs:
+            if sid in site.replicated:
+                untold.append(f"{home} lists no replication job of {sid} that is switched on")
+            continue
+        lag, rpo = worst_lag(site, jobs, may.get(sid, site.nodes.names)), site.replica_rpo[sid]
+        lags.append(lag.seconds)
+        if lag.seconds > rpo:
+            wrong.append(f"{sid} can lose more than its RPO of {rpo:g} s: {lag}")
+    if wrong:
+        more = f"; and {len(wrong) - SHOWN} more" if len(wrong) > SHOWN else ""
+        return no("; ".join(wrong[:SHOWN]) + more)
+    if untold or not lags:
+        return cant_tell("; ".join(untold) or "no HA guest has a replication job that our token sees")
+    return yes(f"{len(lags)} guests lose at most {max(lags):.0f} s of writes, each within its RPO")
 
 
 @check(

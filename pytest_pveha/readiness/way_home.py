@@ -6,12 +6,15 @@ It blocks destructive tests: they couldn't bring such a guest home again.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from functools import partial
 
 from pytest_pveha.handles import guest_volumes
+from pytest_pveha.handles.cluster import Manager
 from pytest_pveha.handles.storages import Defined
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.readiness.check import check
+from pytest_pveha.readiness.placed import Places, wherever_allowed
 
 
 @check(
@@ -29,17 +32,21 @@ def way_home(observer: Observer) -> Answer:
     scan_local_volumes). A cloud-init drive is made anew, and at home its old one is in the way: it keeps its name, and
     pvesm doesn't overwrite it (sync_offline_local_volumes; pve-storage 9.1.7, volume_import).
     """
-    site, deadline = observer.site, observer.site.clock.deadline
     view = observer.look()
     if view.manager is None:
         return view.unseen()
-    may, there = site.cluster.ha_rules(deadline(READ)).candidates(), frozenset(site.nodes.names)
+    return wherever_allowed(observer, partial(_way_home, observer, view.manager))
+
+
+def _way_home(observer: Observer, manager: Manager, may: Places) -> Answer:
+    site, deadline = observer.site, observer.site.clock.deadline
+    there = frozenset(site.nodes.names)
     defined = site.storages.defined(deadline(READ))
     replicated = {job.vmid for job in site.replication.jobs(deadline(READ)).values()}
     wrong: list[str] = []
     untold: set[str] = set()
     for guest in site.guests:
-        service = view.manager.services.get(guest.sid)
+        service = manager.services.get(guest.sid)
         if service is None or not (may.get(guest.sid, there) & there) - {service.node}:
             continue
         named = guest_volumes.volumes(site.nodes[service.node], guest.sid, deadline(READ))

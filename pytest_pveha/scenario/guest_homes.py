@@ -11,7 +11,7 @@ from pytest_pveha.handles.ha_homes import homes, places_after, together
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe import ha
-from pytest_pveha.observe.answer import Answer, no, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition
 from pytest_pveha.observe.observer import READ, Observer
 
@@ -64,11 +64,13 @@ class Homes:
         text: str,
         remark: Callable[[Guest, str], str] = lambda guest, saw: "",
     ) -> Condition:
-        kept = self.together
+        kept, untold = self.together, self.rules.untold()
 
         def ask(observer: Observer) -> Answer:
             saw = []
             for guest in guests:
+                if guest.sid in untold:
+                    return cant_tell(untold[guest.sid])
                 on = Nodes(node for node in self.nodes if node.name in places(guest))
                 answer = ha.started(Guests([guest]), on=on).ask(observer)
                 if answer.verdict != "yes":

@@ -68,6 +68,8 @@ class SiteGuests(Guests):
         """
         home = self.home_of(guest)
         rules = self._site.cluster.ha_rules(self._site.clock.deadline(READ))
+        if why := rules.untold().get(guest.sid):
+            pytest.skip(f"not proven: {why}")
         allowed = rules.candidates().get(guest.sid, frozenset(self._site.nodes.names)) - {home.name}
         if not allowed:
             pytest.skip(f"not proven: by its rules {guest.sid} may run on no other node than {home.name}")
@@ -95,6 +97,7 @@ class SiteGuests(Guests):
             if sid in networks and service.state == "started"
         }
         allowed = {sid: keepable(rules, self._site.nodes.names, sid) for sid in running}
+        allowed |= dict.fromkeys(running.keys() & rules.untold().keys(), frozenset[str]())
         names = untried(guest.sid, running, networks, allowed)
         return Nodes(node for node in self._site.nodes if node.name in names) or Nodes([other])
 

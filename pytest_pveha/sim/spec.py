@@ -7,6 +7,7 @@ from dataclasses import MISSING, dataclass, field, fields
 from typing import Any, TypeVar
 from uuid import UUID
 
+from pytest_pveha.sim import calendar_event
 from pytest_pveha.sim.ceph_spec import CephSpec, PoolSpec
 
 GIB = 1 << 30
@@ -198,6 +199,8 @@ class RuleSpec:
     nodes: tuple[str, ...] = ()
     """Names, or name:priority."""
     strict: bool = False
+    avoid: bool = False
+    """Whether a node affinity is negative."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -257,6 +260,8 @@ class ReplicationSpec:
     seconds: float = 4.0
     """Seconds that a run takes."""
     disable: bool = False
+    schedule: str | None = None
+    """A calendar event, in place of ``minutes``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -429,6 +434,8 @@ class SiteSpec:
         for job in self.replication:
             _known("replication: guest", job.guest, sorted(guests))
             _known(f"replication of {job.guest}: target", job.target, nodes)
+            if job.schedule is not None:
+                calendar_event.parsed(job.schedule)
             storage = guests[job.guest].storage or self.default_storage
             if storage not in self.every_storage or self.every_storage[storage].kind != "zfs":
                 raise ValueError(f"replication of {job.guest}: storage {storage!r} is not of kind zfs")

@@ -10,6 +10,7 @@ from pytest_pveha.judge import (
     overlaps,
     recovery_time,
     unconfirmed_steps,
+    worst_lost_span,
 )
 from pytest_pveha.observe import ha, quorum, replication
 
@@ -46,6 +47,7 @@ def test_dr_procedure(room, nodes, guests, procedure, operator, faults, run, obj
     run.claim(recovery_time(lost), at_most=objectives.rto)
     run.claim(downtime(lost), at_most=objectives.rto)
     run.claim(answer_slowdown(lost), at_most=objectives.slowdown)
+    run.claim(worst_lost_span(lost), at_most=objectives.rpo)
     run.claim(lost_span(lost), at_most=objectives.rpo)
     run.claim(data_loss(lost), at_most=objectives.rpo)
     run.claim(overlaps(guests, nodes), none=True)

@@ -46,6 +46,7 @@ PARTS = {
 
 ASKED: Mapping[str, Mapping[str, str]] = {
     "/nodes/{node}/ceph/cmd-safety": {"service": "osd", "id": "0", "action": "stop"},
+    "/cluster/jobs/schedule-analyze": {"schedule": "*/15"},
 }
 """The parameters of those that need some."""
 REALLY: Mapping[str, str] = {

@@ -11,7 +11,6 @@ from pytest_pveha.describe.changes import Change, apply, changes
 from pytest_pveha.describe.draft import Draft, by_id
 from pytest_pveha.describe.files import data_of, record_of, recorded, replace, updated, write_new
 from pytest_pveha.describe.forwards import Forwards
-from pytest_pveha.describe.storage_blocks import minutes_between
 from pytest_pveha.errors import InventoryError, UsageError
 
 BEFORE = {
@@ -161,12 +160,3 @@ def test_forwards(tmp_path: Path) -> None:
         Forwards.read(path)
     with pytest.raises(UsageError, match="cannot be read"):
         Forwards.read(tmp_path / "none")
-
-
-@pytest.mark.parametrize(
-    ("schedule", "minutes"),
-    [("*/15", 15), ("*:0/5", 5), ("*/1", 1), ("hourly", 60), ("mon..fri 22:00", 1440), ("daily", 1440)],
-)
-def test_a_schedules_interval(schedule: str, minutes: int) -> None:
-    """Plain intervals are read; for others a day is enough."""
-    assert minutes_between(schedule) == minutes

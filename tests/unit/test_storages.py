@@ -16,12 +16,14 @@ from pytest_pveha.handles import replication, storages
 from pytest_pveha.handles.cluster import Totem
 from pytest_pveha.handles.guest_devices import hardware
 from pytest_pveha.handles.storages import Mount, Storages
+from pytest_pveha.judge.measured import compare
 from pytest_pveha.judge.measures.storage import (
     judge_failed_requests,
     judge_ha_acts,
     judge_lost_span,
     judge_older_than_told,
     judge_restarts,
+    judge_worst_lost_span,
 )
 from pytest_pveha.judge.records import Fault, Seen, Streak, TestFacts
 
@@ -327,3 +329,12 @@ def test_what_nobody_watched_did_not_stay_still() -> None:
     for measure in (judge_restarts, judge_ha_acts):
         with pytest.raises(Inconclusive, match="n1 was not asked itself after the heal"):
             measure(facts(watched=False), "vm:1", nodes)
+
+
+@pytest.mark.parametrize(("lag", "verdict"), [("120.0", "accepted"), ("1804.0", "rejected"), ("inf", "rejected")])
+def test_the_worst_moment_counts_for_the_rpo(lag: str, verdict: str) -> None:
+    """It comes from the schedule, however fresh the replica was."""
+    found = judge_worst_lost_span(facts(seen("replica_lag/vm:1", lag, 1, 2)), "vm:1", {})
+    assert compare(found, "at_most", 120)[0] == verdict
+    with pytest.raises(Inconclusive):
+        judge_worst_lost_span(facts(seen("replica_lag/vm:1", "nan", 1, 2)), "vm:1", {})

@@ -44,6 +44,11 @@ class GuestSurvey(Survey):
         return self.ha_rules.candidates()
 
     @cached_property
+    def unplaceable(self) -> Mapping[str, str]:
+        """The services under an HA rule that we don't understand, each with the reason."""
+        return self.ha_rules.untold()
+
+    @cached_property
     def replicas(self) -> Mapping[str, frozenset[str]]:
         """Each replicated guest of a node that would be lost → the nodes that have a snapshot of its replication.
 
@@ -90,6 +95,8 @@ def memory(survey: GuestSurvey, reach: Reach) -> str | None:
     room = {node: survey.free_memory.get(node, 0) for node in sorted(survey.online - reach.nodes - emptied)}
     fallen = {guest.sid: guest for guest in hit(survey.guests, reach) if guest.sid in survey.moving}
     moving = fallen | {guest.sid: guest for guest in evacuated(survey, reach)}
+    if not reach.guests.moved_by_operator and (untold := moving.keys() & survey.unplaceable.keys()):
+        return f"rules: {survey.unplaceable[min(untold)]}"
     for guest in sorted(moving.values(), key=lambda guest: (-guest.memory, guest.sid)):
         allowed = None if reach.guests.moved_by_operator else survey.candidates.get(guest.sid)
         open_to = [node for node in room if allowed is None or node in allowed]
@@ -120,6 +127,8 @@ def replicas(survey: GuestSurvey, reach: Reach) -> str | None:
     for guest in hit(survey.guests, reach):
         if guest.node not in reach.nodes or guest.sid not in survey.moving & survey.replicas.keys():
             continue
+        if guest.sid in survey.unplaceable:
+            continue  # ``memory`` objects to that
         open_to = survey.online - reach.nodes - reach.guests.emptied
         bare = (open_to & survey.candidates.get(guest.sid, open_to)) - survey.replicas[guest.sid]
         if bare:

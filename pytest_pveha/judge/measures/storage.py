@@ -5,6 +5,7 @@ Method: docs/explanation/method.md, "Replicas".
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping
 from typing import Any
 
@@ -16,6 +17,8 @@ from pytest_pveha.judge.registry import UNWATCHED, Definition, HasName, HasSid, 
 from pytest_pveha.judge.watched import answered_since
 
 Params = Mapping[str, Any]
+
+_YEAR = 365 * 86400.0
 
 
 def judge_lost_span(test: TestFacts, subject: str, params: Params) -> Measured:
@@ -35,6 +38,30 @@ def judge_lost_span(test: TestFacts, subject: str, params: Params) -> Measured:
 )
 def lost_span(guests: Iterable[HasSid]) -> Measure:
     """From the data of the replica that each guest started from until the fault, in seconds."""
+    return Measure(guests=tuple(guests))
+
+
+def judge_worst_lost_span(test: TestFacts, subject: str, params: Params) -> Measured:
+    """Return the greatest age of the guest's replica: its schedule's longest interval plus a run's duration."""
+    del params
+    lags = test.told(f"replica_lag/{subject}")
+    if lags and lags[0].new == "inf":
+        return Measured(None, _YEAR, None, "s", about=lags[0].source)
+    if not lags or not re.fullmatch(r"[0-9]{1,12}\.[0-9]", lags[0].new):
+        raise Inconclusive(f"how often {subject} is replicated was not seen")
+    seconds = float(lags[0].new)
+    return Measured(seconds, seconds, seconds, "s", about=lags[0].source)
+
+
+@Definition(
+    judge_worst_lost_span,
+    "s",
+    above="a failure just before a replication ends loses more than its tier allows",
+    title="worst-case data loss",
+    remedy="Replicate the guest more often, or move it to shared storage",
+)
+def worst_lost_span(guests: Iterable[HasSid]) -> Measure:
+    """The seconds of writes that each guest loses if its node fails just before a replication ends."""
     return Measure(guests=tuple(guests))
 
 

@@ -1,13 +1,16 @@
 """Replication jobs: their configuration, and their state on the node that runs the guest.
 
-Sources: pve-manager 9.2 (API2/Replication.pm, API2/ReplicationConfig.pm), the REST schema of PVE 9.
+Sources: pve-manager 9.2 (API2/Replication.pm, API2/ReplicationConfig.pm, API2/Cluster/Jobs.pm), the REST schema of
+PVE 9.
 """
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
 from typing import Any
 
-from pytest_pveha.sim.servers.api_registry import ApiError, Call, Listing, route
+from pytest_pveha.sim import calendar_event
+from pytest_pveha.sim.servers.api_registry import PARAMETERS, ApiError, Call, Listing, route
 from pytest_pveha.sim.world.replication import Job
 
 
@@ -16,6 +19,24 @@ def jobs(call: Call) -> list[dict[str, Any]]:
     """Return the configuration of every job."""
     replication = call.world.replication
     return [replication.configured(job) for job in replication.jobs.values() if _shown(call, job)]
+
+
+@route("GET", "/cluster/jobs/schedule-analyze")
+def runs(call: Call) -> list[dict[str, Any]]:
+    """Return the next runs of a schedule."""
+    call.only("schedule", "starttime", "iterations")
+    try:
+        event = calendar_event.parsed(call.needed("schedule"))
+    except ValueError as error:
+        raise ApiError(400, PARAMETERS, {"schedule": f"invalid format - {error}"}) from None
+    count, start = call.number("iterations") or 10, call.number("starttime")
+    if count > 100:
+        raise ApiError(400, PARAMETERS, {"iterations": "value must have a maximum value of 100"})
+    moment = int(call.world.utc(call.node)) if start is None else start
+    rows: list[dict[str, Any]] = []
+    while len(rows) < count and (moment := event.after(moment)):
+        rows.append({"timestamp": moment, "utc": datetime.fromtimestamp(moment, UTC).ctime()})
+    return rows
 
 
 @route("GET", "/nodes/{node}/replication")

@@ -1,10 +1,10 @@
 """Replication jobs: they copy a guest's zfs disks to another node by a schedule, and a failover starts from the copy.
 
-Each minute a node's scheduler looks for jobs of the guests whose configuration is on the node. What a node knows of a
-job is in its own state file, so after a failover the new node knows of no sync. When a guest was taken over, its job
-turns round: the target is the node where the guest was.
+Each minute a node's scheduler looks for jobs of the guests whose configuration is on the node, and runs them one after
+another. What a node knows of a job is in its own state file, so after a failover the new node knows of no sync. When a
+guest was taken over, its job turns round: the target is the node where the guest was.
 
-Sources: pve-guest-common 6.0 (ReplicationState.pm: job_status, record_job_end; ReplicationConfig.pm,
+Sources: pve-guest-common 6.0 (ReplicationState.pm: job_status, get_next_job, record_job_end; ReplicationConfig.pm,
 switch_replication_job_target; Replication.pm), pve-manager 9.2 (API2/Replication.pm).
 """
 
@@ -15,6 +15,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
+from pytest_pveha.sim import calendar_event
 from pytest_pveha.sim.world.model import Facts, Guest, Node
 
 if TYPE_CHECKING:
@@ -48,7 +49,7 @@ class Job:
     number: int
     target: str
     source: str
-    minutes: int
+    schedule: str
     seconds: float
     disable: bool = False
     remove: str = ""
@@ -60,11 +61,6 @@ class Job:
     def id(self) -> str:
         """As PVE calls it, such as ``101-0``."""
         return f"{self.guest.vmid}-{self.number}"
-
-    @property
-    def schedule(self) -> str:
-        """As a calendar event."""
-        return f"*/{self.minutes}"
 
     def state(self, node: str) -> State:
         """Return what the node knows of the job with its present target."""
@@ -94,7 +90,8 @@ class Replication:
         for spec in world.spec.replication:
             guest = next(guest for guest in world.guests.values() if guest.sid == spec.guest)
             number = sum(job.guest is guest for job in self.jobs.values())
-            job = Job(guest, number, spec.target, guest.spec.node, spec.minutes, spec.seconds, spec.disable)
+            schedule = spec.schedule or (f"*/{spec.minutes}" if spec.minutes < 60 else "*:00")
+            job = Job(guest, number, spec.target, guest.spec.node, schedule, spec.seconds, spec.disable)
             self.jobs[job.id] = job
 
     def begin(self) -> None:
@@ -112,7 +109,7 @@ class Replication:
         if not world.points.ask("replication_runs", True, job):
             return
         now = int(world.utc(source))
-        last = now - now % (job.minutes * 60)
+        last = calendar_event.parsed(job.schedule).latest(now)
         state = job.state(source.name)
         state.last_sync = state.last_try = last
         state.duration = job.seconds
@@ -152,12 +149,21 @@ class Replication:
 
     def _minute(self, node: Node) -> None:
         self.scheduler(node)
+        if not any(state.pid for job in self.jobs.values() for at, state in job.states.items() if at[0] == node.name):
+            self._next(node, frozenset())
+
+    def _next(self, node: Node, done: frozenset[str]) -> None:
+        """Run the job that has been due longest, of those that haven't run in this round."""
         if not (node.units["pvescheduler"].active and self._world.quorate(node) and not node.syncing):
             return
         now = int(self._world.utc(node))
-        for job in self.on(node):
-            if not job.disable and 0 < self.next_sync(job, node) <= now and not job.state(node.name).pid:
-                self._run(job, node, now)
+        due = [
+            (moment, job.guest.vmid, job.id)
+            for job in self.on(node)
+            if not job.disable and job.id not in done and 0 < (moment := self.next_sync(job, node)) <= now
+        ]
+        if due:
+            self._run(self.jobs[min(due)[2]], node, now, done)
 
     def on(self, node: Node) -> list[Job]:
         """Return the jobs of the guests whose configuration is on the node, after turning them round where needed."""
@@ -179,8 +185,7 @@ class Replication:
         if not self._world.points.ask("replication_runs", True, job):
             return int(self._world.utc(node)) + _FAR
         if not state.fail_count:
-            step = job.minutes * 60
-            return state.last_try - state.last_try % step + step
+            return calendar_event.parsed(job.schedule).after(state.last_try)
         there = self._world.nodes[job.target]
         if there.nodeid not in self._world.view_members(node):
             return 0
@@ -190,14 +195,20 @@ class Replication:
         """Make the job due at the next full minute."""
         job.state(node.name).last_try = 0
 
-    def _run(self, job: Job, node: Node, now: int) -> None:
+    def _run(self, job: Job, node: Node, now: int, done: frozenset[str]) -> None:
         state, there = job.state(node.name), self._world.nodes[job.target]
         state.last_try, state.pid = now, self._world.new_pid(node)
         job.log = [f"{job.id}: start replication job", f"{job.id}: volumes => {self.volume(job.guest)}"]
         began = self._world.timeline.now
         error = self._why_it_fails(job, there)
         seconds = _REFUSED if error else job.seconds
-        self._world.on(node, seconds, partial(self._ended, job, node, now, began, error), f"replication {job.id}")
+
+        def end() -> None:
+            state.pid = 0  # a migration may have given the job another state since
+            self._ended(job, node, now, began, error)
+            self._next(node, done | {job.id})
+
+        self._world.on(node, seconds, end, f"replication {job.id}")
 
     def _why_it_fails(self, job: Job, there: Node) -> str:
         if error := self._world.points.ask("replication_error", "", job):
@@ -209,7 +220,6 @@ class Replication:
 
     def _ended(self, job: Job, node: Node, now: int, began: int, error: str) -> None:
         state, there = job.state(node.name), self._world.nodes[job.target]
-        state.pid = 0
         state.duration = round((self._world.timeline.now - began) / SECOND, 6)
         if not error and not there.running:
             error = "command 'zfs recv' failed: exit code 255"

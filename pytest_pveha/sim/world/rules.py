@@ -99,6 +99,8 @@ def _node_affinity(
     for name, resources in _of_kind(rules, NODE).items():
         rule = rules[name]
         nodes = priorities(rule["nodes"])
+        if rule.get("affinity") == "negative":
+            nodes = {node: 0 for node in every if node not in nodes}
         if not rule.get("strict"):
             nodes = dict.fromkeys(every, _OUTSIDE) | nodes
         where |= dict.fromkeys(resources, nodes)
@@ -128,13 +130,19 @@ def problems(rules: Mapping[str, Facts], nodes: Iterable[str]) -> Problems:
     count = len(list(nodes))
     problems: Problems = {}
 
-    def wrong(name: str, text: str) -> None:
-        texts = problems.setdefault(name, {}).setdefault("resources", [])
+    def wrong(name: str, text: str, key: str = "resources") -> None:
+        texts = problems.setdefault(name, {}).setdefault(key, [])
         if text not in texts:
             texts.append(text)
 
     by_node = _of_kind(rules, NODE)
     positive, negative = _of_kind(rules, RESOURCE, "positive"), _of_kind(rules, RESOURCE, "negative")
+    for name in _of_kind(rules, NODE, "negative"):
+        avoided = priorities(rules[name]["nodes"])
+        if len(avoided) >= count:
+            wrong(name, "negative node affinity rule must not specify all cluster nodes", "nodes")
+        if any(avoided.values()):
+            wrong(name, "negative node affinity rule must not specify node priorities", "nodes")
     for one, other in combinations(by_node, 2):
         for sid in sorted(by_node[one] & by_node[other]):
             for name in (one, other):

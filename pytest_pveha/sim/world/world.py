@@ -386,7 +386,7 @@ def _rule(rule: RuleSpec) -> Facts:
     entry: Facts = {"rule": rule.name, "resources": ",".join(rule.guests)}
     if rule.affinity != "node":
         return entry | {"type": RESOURCE, "affinity": rule.affinity}
-    entry |= {"type": NODE, "nodes": ",".join(rule.nodes)}
+    entry |= {"type": NODE, "nodes": ",".join(rule.nodes)} | ({"affinity": "negative"} if rule.avoid else {})
     return entry | {"strict": 1} if rule.strict else entry
 
 

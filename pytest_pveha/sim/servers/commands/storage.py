@@ -71,6 +71,11 @@ def _pvesr(call: Invocation) -> Result:
                 enabled = "no" if job.disable else "yes"
                 out += f"{job.id:<20} {'local/' + job.target:<20} {job.schedule:>10} {'-':>5} {enabled:>8}\n"
             return Result(out=out)
+        case ["schedule-now"] if len(call.args) == 2:
+            if call.args[1] not in replication.jobs:
+                return Result(255, err=f"no such replication job '{call.args[1]}'\n")
+            replication.schedule_now(replication.jobs[call.args[1]], facts.node)
+            return Result()
         case ["status"]:
             head = ("JobID", "Target", "LastSync", "NextSync", "Duration", "FailCount", "State")
             out = "{:<20} {:<20} {:>20} {:>20} {:>10} {:>10} {}\n".format(*head)

@@ -1,0 +1,125 @@
+"""An RPO is judged by the schedule, and neither rare runs nor several targets are a defect."""
+
+from __future__ import annotations
+
+from itertools import groupby
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+import whole_run
+from whole_run import ROOT
+
+from pytest_pveha.clock import SECOND, Instant
+from pytest_pveha.handles.cluster import Rules
+from pytest_pveha.handles.guest import Guests
+from pytest_pveha.handles.node import ClockOffset
+from pytest_pveha.handles.replication import Replication, Snapshot
+from pytest_pveha.observe.replication import synced
+from pytest_pveha.readiness.checks import CHECKS
+from pytest_pveha.scenario.replicated_guests import replicas_on
+from tests.sim.api_kit import CLOCK, FIRST, PlayedApi
+from tests.sim.servers_kit import PlayingGate, small_site, told
+
+SITES = Path(__file__).parent / "sites"
+FAILOVER = ROOT / "suites" / "storage" / "test_replication_failover.py"
+
+
+@pytest.mark.slow
+def test_an_rpo_that_the_schedule_cannot_hold_is_rejected() -> None:
+    """The replica is fresh when the power is cut, and that proves nothing about other moments."""
+    readiness = f"{ROOT}/suites/readiness/test_readiness.py::test_site_is_ready[replica-rpo]"
+    with whole_run.place() as here:
+        both = ("-m", "destructive or readiness")
+        outcome = whole_run.run(SITES / "rpo-cannot-hold.yml", here, *both, readiness, suites=FAILOVER)
+    failover, ready = outcome.test("other-1"), outcome.test("replica-rpo")
+    assert (failover["verdict"], ready["verdict"]) == ("rejected", "rejected")
+    highs = {claim["measure"]: claim["high"] for claim in failover["claims"]}
+    assert highs["lost_span"] < 120 < highs["worst_lost_span"] == 1804
+    assert "`*/30`" in ready["reason"]
+    assert "RPO of 120 s" in ready["reason"]
+
+
+@pytest.mark.slow
+def test_hourly_replication_to_two_targets_is_accepted() -> None:
+    with whole_run.place() as here:
+        outcome = whole_run.run(SITES / "hourly-replication.yml", here, suites=FAILOVER)
+    assert (outcome.test("other-1")["verdict"], outcome.exit_code) == ("accepted", 0), outcome.output
+
+
+@pytest.mark.parametrize(
+    ("schedules", "allowed", "rpo", "verdict"),
+    [
+        (("*/30",), "", 120, "no"),
+        (("*/15",), "", 900, "no"),  # a run takes 4 s
+        (("*/15",), "", 904, "yes"),
+        (("mon..fri */5",), "", 3600, "no"),
+        (("2020-*-* */5",), "", 10**9, "no"),
+        (("*/5", "daily"), "", 600, "no"),
+        (("*/5", "daily"), "pve1,pve2", 600, "yes"),  # HA never starts from the daily replica
+        (("*/5", "daily"), "pve1", 600, "yes"),  # operators choose the replica
+        (("*/15", "daily"), "pve1", 600, "no"),
+    ],
+)
+def test_readiness_compares_schedule_and_rpo(schedules: tuple[str, ...], allowed: str, rpo: int, verdict: str) -> None:
+    jobs = [{"guest": "vm:101", "target": f"pve{number}", "schedule": text} for number, text in enumerate(schedules, 2)]
+    api: Any = PlayedApi(
+        small_site(
+            storages=[{"name": "tank", "kind": "zfs"}],
+            guests=[{"vmid": 101, "name": "svc1", "node": "pve1", "storage": "tank"}],
+            replication=jobs,
+        )
+    )
+    rule = {"type": "node-affinity", "resources": "vm:101", "nodes": allowed, "strict": "1" if allowed else "0"}
+    site = SimpleNamespace(
+        clock=CLOCK,
+        cluster=SimpleNamespace(ha_rules=lambda deadline: Rules({"r": rule}, None, {"vm:101": {}})),
+        guests=Guests([FIRST]),
+        nodes=SimpleNamespace(names=("pve1", "pve2", "pve3")),
+        replication=Replication(api),
+        replica_age=3600.0,
+        replica_rpo={"vm:101": rpo},
+    )
+    view = SimpleNamespace(manager=SimpleNamespace(services={"vm:101": SimpleNamespace(node="pve1")}))
+    observer: Any = SimpleNamespace(site=site, look=lambda: view)
+    (check,) = (check for check in CHECKS if check.name == "replica-rpo")
+    assert check.ask(observer).verdict == verdict
+
+
+def test_rare_jobs_are_triggered_once_and_each_replica_has_its_own_time() -> None:
+    """The wait doesn't depend on the schedule, and the second job of a guest runs after the first."""
+    jobs = [{"guest": "vm:101", "target": node, "schedule": "weekly", "seconds": 50.0} for node in ("pve2", "pve3")]
+    world = small_site(
+        storages=[{"name": "tank", "kind": "zfs"}],
+        guests=[{"vmid": 101, "name": "svc1", "node": "pve1", "storage": "tank"}],
+        replication=jobs,
+    )
+    gate, typed = PlayingGate(world), []
+
+    def act(deadline: object, *words: str) -> str:
+        typed.append(words[-1])
+        return told(gate, " ".join(words))
+
+    def now() -> Instant:
+        return Instant(world.timeline.now, round(world.utc() * SECOND))
+
+    node = SimpleNamespace(name="pve1", act=act, clock_offset=lambda deadline: ClockOffset(0.0, 0.0))
+    api: Any = PlayedApi(world)
+    site: Any = SimpleNamespace(
+        clock=SimpleNamespace(now=now, deadline=CLOCK.deadline), nodes={"pve1": node}, replication=Replication(api)
+    )
+    view = SimpleNamespace(manager=SimpleNamespace(services={"vm:101": SimpleNamespace(node="pve1")}))
+    observer: Any = SimpleNamespace(site=site, look=lambda: view)
+    gate.play(70)
+    replicas = replicas_on(site, Guests([FIRST]), site.nodes.values())
+    condition, verdicts = synced(replicas, trigger=True), []
+    for _ in range(20):
+        verdicts.append(condition.ask(observer).verdict)
+        gate.play(10)
+    assert [verdict for verdict, _ in groupby(verdicts)] == ["no", "cant_tell", "yes"]
+    assert typed == ["101-0", "101-1"]
+    lines: list[dict[str, Any]] = []
+    epoch = world.replication.copies[101, "pve2"].epoch
+    replicas.note(lambda kind, data: lines.append(data), "vm:101", "pve2", Snapshot("disk", 101, "101-0", epoch, epoch))
+    assert lines[0]["old"] == lines[0]["new"] == str(replicas.last_sync("vm:101", "pve3") - 50)
