@@ -17,8 +17,8 @@ from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, each_of
 from pytest_pveha.observe.observer import READ, Observer
 
-_ROUND = 60
-"""Seconds between two rounds of pvescheduler."""
+_SOON = 16 * 60
+"""Seconds for which we wait for a job's own schedule. Jobs with Proxmox's default, ``*/15``, are never triggered."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,7 +121,7 @@ def synced(replicas: Replicas, *, trigger: bool = False) -> Condition:
     """Each guest's jobs have run well since the first question, so the replicas have what it wrote until then.
 
     Args:
-        trigger: run each job once out of schedule, unless it is due within a minute.
+        trigger: run each job once out of schedule, unless it is due soon.
     """
     first: list[float] = []
 
@@ -146,7 +146,7 @@ def synced(replicas: Replicas, *, trigger: bool = False) -> Condition:
                     continue
                 # the command waits for the guest's lock, which a run of any of its jobs holds
                 idle = not any(other.running for other in mine)
-                if trigger and idle and 0 < job.last_try <= since and not 0 < job.next_sync <= now + _ROUND:
+                if trigger and idle and 0 < job.last_try <= since and not 0 < job.next_sync <= now + _SOON:
                     replication.run_soon(node, job.id, observer.site.clock.deadline(READ))
                 if not job.fail_count and any(other.running for other in jobs):  # a node runs one job at a time
                     queued.append(f"job {job.id} on {node.name} is running, or waits for one that is")
