@@ -11,6 +11,7 @@ from pytest_pveha.observe.answer import Answer, no, not_there, yes
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.upkeep import same_version
 from pytest_pveha.readiness.check import check, check_of_nodes
+from pytest_pveha.readiness.placed import Places, wherever_allowed
 
 
 @check_of_nodes(
@@ -55,12 +56,15 @@ def _processors(observer: Observer) -> Answer:
 
     Source: PVE Administration Guide, "CPU Type": ``host`` is for nodes with the same processors.
     """
+    return wherever_allowed(observer, lambda may: _alike(observer, may))
+
+
+def _alike(observer: Observer, may: Places) -> Answer:
     site, deadline = observer.site, observer.site.clock.deadline
     view = observer.look()
     if view.manager is None:
         return view.unseen()
     able = {name: site.cluster.processor(name, deadline(READ))[1] for name in site.nodes.names}
-    may = site.cluster.ha_rules(deadline(READ)).candidates()
     wrong = []
     for sid in sorted({*site.guests.sids} & view.manager.services.keys()):
         home = view.manager.services[sid].node

@@ -18,6 +18,7 @@ from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.storages import PATIENT
 from pytest_pveha.readiness.check import check_of_nodes
+from pytest_pveha.readiness.placed import Places, wherever_allowed
 
 
 @check_of_nodes(
@@ -29,6 +30,10 @@ from pytest_pveha.readiness.check import check_of_nodes
 )
 def needs(observer: Observer, nodes: Nodes) -> Answer:
     """HA starts a guest on any node that its rules allow, without checking what else the guest needs there."""
+    return wherever_allowed(observer, lambda may: _needs(observer, nodes, may))
+
+
+def _needs(observer: Observer, nodes: Nodes, may: Places) -> Answer:
     site, deadline = observer.site, observer.site.clock.deadline
     view = observer.look()
     if view.manager is None:
@@ -96,7 +101,6 @@ def needs(observer: Observer, nodes: Nodes) -> Answer:
             if not exists(name, needed.path):
                 yield f"{needed.path} ({needed.setting})"
 
-    may = site.cluster.ha_rules(deadline(READ)).candidates()
     wrong: list[str] = []
     untold: list[str] = []
     hooked: list[str] = []
