@@ -127,14 +127,16 @@ def _test() -> dict[str, Any]:
                     {"name": {"enum": list(NAMES)}, "start": _NUMBER, "low": _NUMBER, "high": _NUMBER, "source": _TEXT}
                 ),
             },
-        }
+        },
+        optional=("repaired",),
     )
 
 
-def _object(properties: dict[str, Any], *, closed: bool = True) -> dict[str, Any]:
+def _object(properties: dict[str, Any], *, closed: bool = True, optional: tuple[str, ...] = ()) -> dict[str, Any]:
+    """Return an object's schema. A key that the verdicts of a released version lack must be ``optional``."""
     return {
         "type": "object",
         "properties": properties,
-        "required": sorted(properties),
+        "required": sorted(properties.keys() - set(optional)),
         "additionalProperties": not closed,
     }

@@ -74,3 +74,7 @@ def _alike(observer: Observer, may: Places) -> Answer:
                 if lacking := sorted(used - able[name]):
                     wrong.append(f"{sid} may use features of {home} that {name} lacks: {', '.join(lacking)}")
     return no("; ".join(wrong)) if wrong else yes("no HA guest uses processor features that another node lacks")
+
+
+# Copies of the first release's suites import this name.
+ALIKE = (_versions, _watchdogs, _processors)

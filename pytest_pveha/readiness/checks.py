@@ -33,6 +33,9 @@ def checks_about(part: str) -> tuple[Check, ...]:
 CHECKS = checks_about("site")
 """Checks that apply to every site."""
 
+# Copies of the first release's suites import this name.
+HOMES = REGISTERED["homes"]["homes"]
+
 
 def run_checks(observer: Observer) -> list[Finding]:
     """Run every blocking check that applies to the site. Waits only once for nodes that don't answer."""

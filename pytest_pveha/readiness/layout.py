@@ -207,3 +207,7 @@ def _list(names: Iterable[str]) -> str:
 
 def _gib(size: int) -> str:
     return f"{size / 2**30:.1f} GiB"
+
+
+# Copies of the first release's suites import this name.
+ROOMS = (_votes, _tiebreaker, _arbiters, _bmcs, _switches, _power, _fits)

@@ -10,7 +10,9 @@ import pytest
 
 sys.path.extend(str(Path(__file__).parents[1] / each) for each in ("cli", "plugin", "unit"))
 
+from benches import new_bench
 from cli_kit import Shell, new_shell
+from plugin_kit import Bench
 from releases import RELEASES, unpacked
 
 collect_ignore_glob = ["*/suite/*"]
@@ -28,6 +30,13 @@ def release(request: pytest.FixtureRequest) -> Path:
 def shell(tmp_path: Path) -> Iterator[Shell]:
     """A terminal of this test's own."""
     with new_shell(tmp_path) as found:
+        yield found
+
+
+@pytest.fixture
+def bench() -> Iterator[Bench]:
+    """A project of this test's own."""
+    with new_bench() as found:
         yield found
 
 

@@ -7,13 +7,15 @@ from __future__ import annotations
 
 import argparse
 import ast
+import contextlib
 import inspect
+import pkgutil
 import re
 import sys
 import textwrap
 import types
 import typing
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import is_dataclass
 from functools import cache
 from importlib import import_module
@@ -169,6 +171,34 @@ def functions() -> Iterator[tuple[str, str | None]]:
                     yield f"{short}.{name}", signature(found)
             elif type(found).__module__ == module.__name__:  # an audit
                 yield f"{short}.{name}", None
+
+
+def resolved(name: str) -> Any:
+    """The module, or what is in one, with this full name."""
+    return pkgutil.resolve_name(name)
+
+
+def described(found: Any) -> str | None:
+    """The signature of a function or of a dataclass; None for anything else."""
+    takes = inspect.isfunction(found) or inspect.ismethod(found) or (inspect.isclass(found) and is_dataclass(found))
+    return signature(found) if takes else None
+
+
+def members_of(name: str) -> Iterator[tuple[str, str | None]]:
+    """``pytest_pveha.faults.fault.Fault.heal`` → its signature, if the name is that of a class."""
+    yield from _members(name, resolved(name), DEEP)
+
+
+def imports(names: Iterable[str]) -> Iterator[tuple[str, str | None]]:
+    """Those of these full names that exist, each with its signature. Classes come before their members."""
+    members: dict[str, str | None] = {}
+    for name in sorted(names):
+        if name in members:
+            yield name, members[name]
+            continue
+        with contextlib.suppress(ImportError, AttributeError):
+            yield name, described(resolved(name))
+            members.update(members_of(name))
 
 
 def signature(function: Callable[..., Any], *, bound: bool = False) -> str:

@@ -1,33 +1,41 @@
-"""Writes down what this version promises, for those that come after it.
+"""Writes down what a version promises, for those that come after it.
 
     python tests/released/make_release.py NAME
 
-makes the folder ``tests/released/NAME`` from the checkout as it is: inventories and what they mean, a plan of each
-kind of fault, and every name that a user's files say (``interface.json``). Add by hand, as the folders beside it have
-them, ``run.tar.xz``, a sealed run folder, and ``killed-run.tar.xz``, that of a run that was killed right after a power
-cut. The tests here then hold every later version to it. A release's folder is never changed.
+makes the folder ``tests/released/NAME`` from the checkout that this Python has installed: inventories and what they
+mean, a plan of each kind of fault, the suites and the tests that they collect, and every name that a user's files say
+(``interface.json``, ``imports.json``). Add by hand, as the folders beside it have them, ``run.tar.xz``, a sealed run
+folder, and ``killed-run.tar.xz``, that of a run that was killed right after a power cut. The tests here then hold every
+later version to it. A release's folder is never changed.
 """
 
 from __future__ import annotations
 
 import ast
+import io
 import json
 import re
 import shutil
+import subprocess
 import sys
+import tarfile
+import textwrap
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+import pytest_pveha
+
 HERE = Path(__file__).parent
-ROOT = HERE.parents[1]
+ROOT = Path(pytest_pveha.__file__).parents[1]
 PAGES = ("fixtures.md", "faults.md")
 CHANCE = {
     "bmc.identity",
     "cluster.request",
     "elsewhere.room",
+    "homes.nodes",
     "homes.rules",
     "node.votes",
     "ring.of",
@@ -52,6 +60,58 @@ def write(folder: Path, config: pytest.Config) -> None:
     _json(folder / "interface.json", found | {"members": dict(_public(found["members"], said))})
     words = sorted(_said_as_code() & vocabulary(ROOT / "pytest_pveha"))
     (folder / "words.txt").write_text("".join(f"{word}\n" for word in words), encoding="utf-8")
+    write_suites(folder)
+
+
+def write_suites(folder: Path) -> None:
+    """The suites, the tests that they collect, and what they and the pages import."""
+    from releases import COLLECTED_ON
+
+    with tarfile.open(folder / "suites.tar.xz", "w:xz") as packed:  # an archive, so that no tool reformats them
+        for path in sorted((ROOT / "suites").rglob("*.py")):
+            member = tarfile.TarInfo(path.relative_to(ROOT).as_posix())
+            member.size = path.stat().st_size
+            packed.addfile(member, io.BytesIO(path.read_bytes()))
+    _json(folder / "collected.json", {name: _collected(name) for name in COLLECTED_ON})
+    _json(folder / "imports.json", dict(sorted(_imports())))
+
+
+def _collected(inventory: str) -> list[str]:
+    words = ["--collect-only", "-q", "-p", "no:cacheprovider", f"--inventory=inventories/{inventory}.yml", "suites"]
+    printed = subprocess.check_output([sys.executable, "-m", "pytest", *words], cwd=ROOT, text=True)
+    return sorted(line for line in printed.splitlines() if line.startswith("suites/") and "::" in line)
+
+
+def _imports() -> Iterator[tuple[str, str | None]]:
+    """What the suites and the pages import or name in full; of a page's classes, the members that the page names."""
+    from interface import WORD, described, members_of, resolved
+
+    for path in (ROOT / "suites").rglob("*.py"):
+        yield from ((name, described(resolved(name))) for name in _imported(path.read_text(encoding="utf-8")))
+    for path in [ROOT / "README.md", *(ROOT / "docs").rglob("*.md")]:
+        text = path.read_text(encoding="utf-8")
+        blocks = [textwrap.dedent(block) for block in re.findall(r"^ *```python\n(.*?)^ *```", text, re.M | re.S)]
+        blocks += re.findall(r"^ +(from pytest_pveha\S* import .*)", text, re.M)
+        blocks += [f"from {of} import {name}" for name, of in re.findall(r"`@(\w+)\S*` from `(pytest_pveha\S+)`", text)]
+        names = {name for block in blocks for name in _imported(block)}
+        names.update(re.findall(r"`(pytest_pveha(?:\.\w+)+)(?:\(\))?`", text))
+        words = set(WORD.findall(" ".join([*blocks, *re.findall(r"`([^`\n]+)`", text)])))
+        for name in names:
+            yield name, described(resolved(name))
+            for member, how in members_of(name):
+                if words.issuperset(member.removeprefix(f"{name}.").split(".")):
+                    yield member, how
+
+
+def _imported(code: str) -> Iterator[str]:
+    """The full names of what the code imports from us, and of what it takes from our modules: ``ha.fenced``."""
+    nodes = list(ast.walk(ast.parse(code)))
+    ours = [node for node in nodes if isinstance(node, ast.ImportFrom) and str(node.module).startswith("pytest_pveha")]
+    names = {alias.asname or alias.name: f"{node.module}.{alias.name}" for node in ours for alias in node.names}
+    yield from names.values()
+    for node in nodes:
+        if isinstance(node, ast.Attribute) and isinstance(node.value, ast.Name) and node.value.id in names:
+            yield f"{names[node.value.id]}.{node.attr}"
 
 
 def plans() -> Iterator[dict[str, Any]]:
@@ -77,7 +137,7 @@ def _public(members: dict[str, str | None], said: set[str]) -> Iterator[tuple[st
 
 
 def _said_in_pages() -> Iterator[str]:
-    """``run.expect`` wherever it stands so, and ``ring.token`` from the row of the table that is about ``ring``."""
+    """``run.expect`` wherever it stands so, and ``ring.token`` from the row or the section that is about ``ring``."""
     for page in PAGES:
         text = (ROOT / "docs" / "reference" / page).read_text(encoding="utf-8")
         for dotted in re.findall(r"\b[a-z_]+(?:\.[a-z_]+)+", text):
@@ -87,6 +147,8 @@ def _said_in_pages() -> Iterator[str]:
             words = re.findall(r"[a-z_]+", row)
             yield from (f"{name}.{word}" for word in words)
             yield from (f"{name}.{one}.{word}" for one in re.findall(r"`([a-z_]+)`", row) for word in words)
+        for name, section in re.findall(r"^### `(\w+)`$(.*?)(?=^#|\Z)", text, re.M | re.S):
+            yield from (f"{name}.{method}" for method in re.findall(r"`(\w+)[(`]", section))
 
 
 def _said_in_suites() -> Iterator[str]:

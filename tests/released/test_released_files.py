@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import json
 from pathlib import Path
-from typing import Any
 
 import pytest
 from interface import lost
 from journal_builder import TEST, accepted_run, chained, changed, replaced
+from releases import of
 
 from pytest_pveha.faults.catalogue import from_plan
 from pytest_pveha.faults.fault import params
@@ -16,11 +16,6 @@ from pytest_pveha.inventory import load
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.record.kinds import FIELDS
 from pytest_pveha.record.open_runs import open_faults
-
-
-def of(release: Path, name: str) -> Any:
-    """What that version wrote down."""
-    return json.loads((release / name).read_text(encoding="utf-8"))
 
 
 @pytest.mark.parametrize("name", ["example-prod", "sim-3node", "sim-hyperconverged", "sim-stretched"])
@@ -53,6 +48,8 @@ def test_every_fault_is_judged(release: Path) -> None:
     run = [entry for entry in accepted_run() if entry.data.get("measure") != of_power]
     for plan in of(release, "plans.json"):
         proves = plan.pop("proves")
+        if "about" in plan:
+            plan["about"]["down"].append("pve1")  # in the builder's run it does, whatever the fault
         entries = changed(run, "test.open", roles={})
         entries = replaced(entries, "fault.plan", lambda entry, plan=plan: type(entry)(entry.kind, plan, TEST))
         for kind in ("inject", "effect", "heal", "healed", "close"):

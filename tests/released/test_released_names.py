@@ -2,26 +2,33 @@
 
 from __future__ import annotations
 
-import json
 from pathlib import Path
 
 import pytest
-from interface import interface, lost, still_taken, vocabulary
+from interface import imports, interface, lost, still_taken, vocabulary
+from releases import of
 
 import pytest_pveha
 
 GIVEN_UP: dict[str, str] = {
     "foresight": "a module of the package, which architecture.md named",
     "hooks": "a module of the package, which architecture.md named",
+    "verdict/tests[].repaired/required was True and is False": "every verdict still has it, but those of 24db915 don't",
 }
 """A name that is gone on purpose, as the message has it → why no user misses it."""
 
 
 def test_every_name_is_there(release: Path, pytestconfig: pytest.Config) -> None:
     """Fixtures, their members, measures, conditions, marks, options, commands, keys, kinds, fields, words and codes."""
-    then = json.loads((release / "interface.json").read_text(encoding="utf-8"))
+    then = of(release, "interface.json")
     gone = [each for each in lost(then, interface(pytestconfig)) if each not in GIVEN_UP]
     assert not gone, "users of that version miss:\n" + "\n".join(gone)
+
+
+def test_every_import_works(release: Path) -> None:
+    """What its suites and its pages import is in the same module, and takes the same arguments."""
+    then = of(release, "imports.json")
+    assert list(lost(then, dict(imports(then)))) == []
 
 
 def test_every_documented_word_is_known(release: Path) -> None:

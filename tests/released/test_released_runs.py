@@ -8,6 +8,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
+import jsonschema
 import pytest
 from cli_kit import Shell
 from timestamp_authority import Authority, serving
@@ -19,6 +20,7 @@ from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.history import folder
 from pytest_pveha.inventory import load
+from pytest_pveha.judge.schema import verdict_schema
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.journal import Line, digest, read
@@ -26,10 +28,17 @@ from pytest_pveha.record.rules import RULES, rules_of
 from pytest_pveha.simulator_process import start
 
 PROVEN = {
-    ("guest-killed", "vm:101"), ("guest-killed", "vm:102"), ("guest-moved", "vm:101"), ("guest-moved", "vm:102"),
-    ("partition", "pve1"), ("partition", "pve2"), ("power-cut", "pve1"), ("power-cut", "pve3"),
+    "24db915": {
+        ("guest-killed", "vm:101"), ("guest-killed", "vm:102"), ("guest-moved", "vm:101"), ("guest-moved", "vm:102"),
+        ("partition", "pve1"), ("partition", "pve2"), ("power-cut", "pve1"), ("power-cut", "pve3"),
+    },
+    "072e436": {("clean-reboot", "pve1"), ("power-cut", "pve1")},
 }  # fmt: skip
-"""What the sealed run of each release proves."""
+"""What the oldest sealed run of each release proves."""
+ACCEPTED = {"24db915": 8, "072e436": 4}
+"""How many tests it accepted."""
+EVENTS = {"24db915": 0, "072e436": 2}
+"""How many events they shared."""
 
 
 def test_a_sealed_run_is_intact(shell: Shell, sealed_run: Path) -> None:
@@ -47,14 +56,19 @@ def test_a_sealed_run_is_intact(shell: Shell, sealed_run: Path) -> None:
     subprocess.run(["sha256sum", "--strict", "--quiet", "-c", "MANIFEST"], cwd=sealed_run, check=True)
 
 
-def test_a_sealed_run_is_judged(shell: Shell, sealed_run: Path) -> None:
+def test_a_sealed_run_is_judged(shell: Shell, release: Path, sealed_run: Path) -> None:
     """Every test of it is still accepted, and older rules are named."""
     done = shell.pveha("judge", sealed_run)
     assert done.code == 0, done.out
     assert "verdict: ACCEPTED (PARTIAL, SIMULATED)" in done.out
-    assert done.out.count("\n  ACCEPTED  ") >= 8
+    assert done.out.count("\n  ACCEPTED  ") >= ACCEPTED[release.name]
     rules = rules_of(sealed_run / "journal.jsonl")
     assert (f"this run was made under rules {rules} for judging" in done.out) == (rules != RULES)
+
+
+def test_a_sealed_verdict_holds_to_the_schema(sealed_run: Path) -> None:
+    """Programs that read verdicts use today's schema for old ones, too."""
+    jsonschema.validate(json.loads((sealed_run / "verdict.json").read_bytes()), verdict_schema())
 
 
 def test_a_report_is_created_again(shell: Shell, sealed_run: Path, killed_run: Path) -> None:
@@ -78,11 +92,11 @@ def test_a_sealed_run_gets_a_timestamp(shell: Shell, sealed_run: Path, tmp_path:
 
 def judged_otherwise(run: Path) -> VerifyReport:
     """The report where today's judge gives the run's journal another verdict."""
-    return verify_run(run, rejudge=lambda folder: (folder / "verdict.json").read_bytes().replace(b"6.8", b"6.9"))
+    return verify_run(run, rejudge=lambda folder: (folder / "verdict.json").read_bytes() + b" ")
 
 
 def test_other_rules_are_no_sign_of_a_change(sealed_run: Path) -> None:
-    """The first release's verdict is not today's in one digit, and its folder is intact."""
+    """A release's verdict is not today's in one byte, and its folder is intact."""
     if rules_of(sealed_run / "journal.jsonl") == RULES:
         pytest.skip("this release judged by today's rules")
     report = judged_otherwise(sealed_run)
@@ -122,7 +136,9 @@ def test_an_old_run_that_was_changed_is_not_verified(sealed_run: Path, name: str
 
 
 @pytest.mark.parametrize("today", ["as then", "stricter"])
-def test_a_sealed_run_counts_for_later_ones(sealed_run: Path, monkeypatch: pytest.MonkeyPatch, today: str) -> None:
+def test_a_sealed_run_counts_for_later_ones(
+    release: Path, sealed_run: Path, monkeypatch: pytest.MonkeyPatch, today: str
+) -> None:
     """With its proofs and how long its tests took, also where today's rules accept none of its tests."""
     if today == "stricter":
         if rules_of(sealed_run / "journal.jsonl") == RULES:
@@ -130,9 +146,9 @@ def test_a_sealed_run_counts_for_later_ones(sealed_run: Path, monkeypatch: pytes
         monkeypatch.setattr(folder, "judge", lambda lines: judge([line for line in lines if line.kind != "audit"]))
     found = earlier.history(sealed_run.parents[1], "sim-3node", "pveha-sim", simulated=True)
     assert found.uncounted == ()
-    assert {(proof.cell.fault, proof.cell.subject) for proof in found.proofs} == PROVEN
+    assert {(proof.cell.fault, proof.cell.subject) for proof in found.proofs} == PROVEN[release.name]
     assert [run.verdict for run in found.runs] == ["accepted (partial, simulated)"]
-    assert len(found.seconds) == 8
+    assert len(found.seconds) == ACCEPTED[release.name] + EVENTS[release.name]
 
 
 def test_a_killed_run_is_healed(shell: Shell, release: Path, killed_run: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,22 +1,21 @@
-"""A suite that a user wrote for an earlier version runs, and leaves what it left then: one run on a simulated site."""
+"""Suites of earlier versions still work: users' copies of ours, and one that a user wrote."""
 
 from __future__ import annotations
 
 import json
 import shutil
-import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
+from benches import new_bench
 from interface import lost
 from plugin_kit import Bench, Result
-from releases import RELEASES, unpacked
+from releases import COLLECTED_ON, RELEASES, of, unpack, unpacked
 
 from pytest_pveha.record.journal import Line, read
 from pytest_pveha.record.rules import RULES
-from pytest_pveha.simclock import stop_site
 
 PLAYED = ("test_looks", "test_power_loss")
 ROLES = {
@@ -27,6 +26,25 @@ ROLES = {
 """The ids of tests that play parts: reports, waivers and estimates go by them."""
 
 
+@pytest.mark.parametrize("name", [COLLECTED_ON[0], pytest.param(COLLECTED_ON[1], marks=pytest.mark.slow)])
+def test_a_copy_of_the_suites_is_collected(release: Path, bench: Bench, name: str) -> None:
+    """With that version's inventory, it has every test that it had, under the same id."""
+    unpack(release / "suites.tar.xz", bench.project)
+    result = bench.pytest("--collect-only", "-q", f"--inventory={release}/inventories/{name}.yml")
+    assert result.code == 0, result.text
+    assert sorted(set(of(release, "collected.json")[name]) - set(result.out.splitlines())) == []
+
+
+@pytest.mark.slow
+def test_a_copy_of_the_readiness_suite_is_accepted(release: Path, bench: Bench) -> None:
+    """The checks that it imports by name are asked, and a healthy site passes them."""
+    unpack(release / "suites.tar.xz", bench.project)
+    shutil.copy(release / "inventories" / "sim-hyperconverged.yml", bench.project / "sim.yml")
+    result = bench.armed("-m", "readiness", "-k", "test_readiness.py or test_bonds or ceph-copies or ceph-mons")
+    assert result.code == 0, result.text
+    assert result.test("test_ceph_is_ready[ceph-copies]")["verdict"] == "accepted"
+
+
 class Played(NamedTuple):
     """The user's run with this version, and an earlier one of the same site."""
 
@@ -34,22 +52,19 @@ class Played(NamedTuple):
     then: Path
 
 
-@pytest.fixture(scope="module", params=RELEASES, ids=lambda path: path.name)
+@pytest.fixture(
+    scope="module", params=[each for each in RELEASES if (each / "suite").is_dir()], ids=lambda path: path.name
+)
 def played(request: pytest.FixtureRequest) -> Iterator[Played]:
     """The suite, the inventory and the reports are that version's, and the tests still run as they did."""
     release: Path = request.param
-    bench = Bench(Path(tempfile.mkdtemp(prefix="pv", dir="/tmp")))  # short: a Unix socket's path has 107 bytes at most
-    try:
+    with new_bench() as bench:
         shutil.copy(release / "inventories" / "sim-3node.yml", bench.project / "sim.yml")
         shutil.copytree(release / "suite", bench.project / "suites", dirs_exist_ok=True)
         then = unpacked(release / "run.tar.xz", bench.project / "reports" / "sim-3node")
         yield Played(
             bench.armed("-m", "destructive or readiness", "--deselect=suites/test_mine.py::test_left_out"), then
         )
-    finally:
-        for site in bench.sites:
-            stop_site(site.parent / "baton")
-        shutil.rmtree(bench.root, ignore_errors=True)
 
 
 def test_a_users_suite_runs_as_it_did(played: Played) -> None:

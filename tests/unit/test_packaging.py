@@ -68,11 +68,12 @@ def test_wheel_holds_every_file_of_the_package(wheel: ZipFile) -> None:
 
 
 def test_wheel_says_what_it_is(wheel: ZipFile) -> None:
-    """Its metadata name the licence, the plugin, the command, and no upper bound on pytest."""
+    """Its metadata name the licence, the plugin, the command, and upper bounds where we import private modules."""
     (info,) = {name.partition("/")[0] for name in wheel.namelist() if ".dist-info/" in name}
     metadata = wheel.read(f"{info}/METADATA").decode()
     assert "License-Expression: Apache-2.0" in metadata
-    assert re.search(r"^Requires-Dist: pytest>=[\d.]+$", metadata, re.M)
+    for name in ("pytest", "pyghmi"):
+        assert re.search(rf"^Requires-Dist: {name}<[\d.]+,>=[\d.]+$", metadata, re.M)
     assert f"{info}/licenses/LICENSE" in wheel.namelist()
     entries = wheel.read(f"{info}/entry_points.txt").decode()
     assert "pveha = pytest_pveha.plugin" in entries
