@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from pytest_pveha.cli.output import complain, say
 from pytest_pveha.cli.sites import add_sites, load_sites
 from pytest_pveha.errors import UsageError
+from pytest_pveha.whole_files import rewrite
 
 if TYPE_CHECKING:
     from pytest_pveha.overview.site import Standing
@@ -49,7 +50,7 @@ def run(options: argparse.Namespace) -> int:
             say(line)
     if options.calendar is not None:
         try:
-            options.calendar.write_bytes(calendar(standings, now))
+            rewrite(options.calendar, calendar(standings, now))
         except OSError as error:
             raise UsageError(f"--calendar {options.calendar}: {error.strerror}") from None
     if not whole:

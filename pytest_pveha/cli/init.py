@@ -248,7 +248,11 @@ def _write(path: Path, description: Description, site: _Site) -> None:
     if site.options.forwards:
         found = {"forwards": str(site.options.forwards.absolute()), **found}
     write_new(path, text)
-    write_new(record_of(path), record_text(found))
+    try:
+        write_new(record_of(path), record_text(found))
+    except UsageError:
+        path.unlink()  # or the next attempt would be refused
+        raise
     load(path)
     say()
     for where, why in draft.unread.items():

@@ -15,6 +15,7 @@ from typing import Any
 from pytest_pveha.cli.output import complain, row, say
 from pytest_pveha.cli.pytest_process import run_folders
 from pytest_pveha.errors import UsageError
+from pytest_pveha.whole_files import rewrite
 
 DIRTY, REJECTED, UNPROVEN = 7, 1, 6
 GOES_ON = frozenset({0, REJECTED, UNPROVEN})
@@ -179,6 +180,6 @@ def exit_code(codes: Sequence[int]) -> int:
 
 def _write(path: Path, total: dict[str, Any]) -> None:
     try:
-        path.write_text(json.dumps(total, indent=2, sort_keys=True, ensure_ascii=False) + "\n", encoding="utf-8")
+        rewrite(path, (json.dumps(total, indent=2, sort_keys=True, ensure_ascii=False) + "\n").encode())
     except OSError as error:
         complain(f"--json {path}: {error.strerror}")

@@ -9,6 +9,7 @@ from pathlib import Path
 from pytest_pveha.cli.judge import folder_of
 from pytest_pveha.cli.output import complain, say
 from pytest_pveha.errors import BadSignature, UsageError
+from pytest_pveha.whole_files import rewrite
 
 STAMPED, NOT_VALID = 0, 1
 
@@ -83,7 +84,7 @@ def _write_query(options: argparse.Namespace, url: str | None, query: bytes, *, 
     from pytest_pveha.evidence.timestamp import MEDIA_TYPE
 
     try:
-        options.query.write_bytes(query)
+        rewrite(options.query, query)
     except OSError as error:
         raise UsageError(f"--query {options.query}: cannot be written ({error.strerror})") from None
     say(f"{options.query}: written; send it from a machine with internet access, then add the answer:")

@@ -9,7 +9,7 @@ from typing import Final
 
 from pytest_pveha.errors import UsageError
 from pytest_pveha.history.entry import Entry
-from pytest_pveha.record.private import private_file
+from pytest_pveha.whole_files import write_whole
 
 NONE: Final = "none"
 LAST_ACCEPTED: Final = "last-accepted"
@@ -58,8 +58,7 @@ def pinned(site: Path) -> str:
 
 def pin(folder: Path) -> None:
     """Compare later runs of the site with this one, until another is pinned."""
-    with private_file(folder.parent / _PIN) as file:
-        file.write(f"{folder.name}\n".encode())
+    write_whole(folder.parent / _PIN, f"{folder.name}\n".encode(), 0o600)
 
 
 def unpin(site: Path) -> None:

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
 from difflib import SequenceMatcher
 from io import StringIO
 from pathlib import Path
@@ -18,6 +16,7 @@ from pytest_pveha.describe.yaml_text import YamlText, plain_text
 from pytest_pveha.errors import UsageError
 from pytest_pveha.inventory import load
 from pytest_pveha.inventory.document import read
+from pytest_pveha.whole_files import rewrite, write_whole
 
 _HEAD = (
     "What `pveha init` found on the site. `pveha init --update` compares the site with it, and `pveha simulate` makes",
@@ -65,14 +64,13 @@ def _plain(value: Any) -> Any:
 
 
 def write_new(path: Path, text: str, mode: int = 0o644) -> None:
-    """Write a file that doesn't exist yet.
+    """Write a file that doesn't exist yet, completely or not at all.
 
     Raises:
         UsageError: it exists, or can't be written.
     """
     try:
-        with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "w", encoding="utf-8") as file:
-            file.write(text)
+        write_whole(path, text.encode(), mode, new=True)
     except FileExistsError:
         raise UsageError(f"{path}: exists already, and no file is overwritten") from None
     except OSError as error:
@@ -81,13 +79,8 @@ def write_new(path: Path, text: str, mode: int = 0o644) -> None:
 
 def replace(path: Path, text: str) -> None:
     """Replace a file atomically, and keep its permissions."""
-    draft = path.with_name(f".{path.name}.new")
     try:
-        mode = path.stat().st_mode & 0o777 if path.exists() else 0o644
-        with suppress(FileNotFoundError):
-            draft.unlink()
-        write_new(draft, text, mode)
-        draft.replace(path)
+        rewrite(path, text.encode())
     except OSError as error:
         raise UsageError(f"{path}: cannot be written: {error.strerror}") from None
 

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Literal
 
 from pytest_pveha.errors import EvidenceError
+from pytest_pveha.whole_files import write_whole
 
 MANIFEST = "MANIFEST"
 SIGNATURE = "MANIFEST.sig"
@@ -40,7 +41,17 @@ _LINE = re.compile(r"([0-9a-f]{64})  ([^\x00-\x1f\x7f\\]+)")
 _UNPRINTABLE = re.compile(r"[\x00-\x1f\x7f\\\ud800-\udfff]")
 
 Kind = Literal[
-    "missing", "changed", "extra", "refused", "malformed", "signature", "verdict", "unsigned", "approval", "timestamp"
+    "missing",
+    "changed",
+    "extra",
+    "refused",
+    "malformed",
+    "signature",
+    "verdict",
+    "measure",
+    "unsigned",
+    "approval",
+    "timestamp",
 ]
 
 
@@ -143,11 +154,7 @@ def is_plain_file(path: Path) -> bool:
 
 def write_durably(path: Path, content: str | bytes) -> None:
     """Write the file, and sync it and its directory to the disk. An existing file or link is replaced."""
-    path.unlink(missing_ok=True)
-    with path.open("xb") as stream:
-        stream.write(content if isinstance(content, bytes) else content.encode())
-        stream.flush()
-        os.fsync(stream.fileno())
+    write_whole(path, content if isinstance(content, bytes) else content.encode())
     folder = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(folder)

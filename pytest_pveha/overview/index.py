@@ -20,10 +20,10 @@ from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PvehaError
 from pytest_pveha.inventory import Site as Inventory
 from pytest_pveha.overview.site import Declared, Run, Standing, standing
-from pytest_pveha.record.private import private_file
 from pytest_pveha.report import words
 from pytest_pveha.report.badges import WORST_FIRST, Badge, badge
 from pytest_pveha.report.html import STYLE, style, templates
+from pytest_pveha.whole_files import write_whole
 
 INDEX: Final = "index.html"
 _ROW: Final = ".overview.json"
@@ -41,10 +41,10 @@ def write_index(reports: Path, standings: Sequence[Standing], now: datetime) -> 
         for standing in standings:
             site = reports / standing.declared.site
             site.mkdir(mode=0o700, exist_ok=True)
-            _replace(site / _ROW, json.dumps(standing.to_json(), ensure_ascii=True).encode())
+            write_whole(site / _ROW, json.dumps(standing.to_json(), ensure_ascii=True).encode(), 0o600)
         known = list(_rows(reports))
-        _replace(reports / STYLE, style().encode())
-        _replace(reports / INDEX, page(known, now).encode("utf-8", "replace"))
+        write_whole(reports / STYLE, style().encode(), 0o600)
+        write_whole(reports / INDEX, page(known, now).encode("utf-8", "replace"), 0o600)
     return reports / INDEX
 
 
@@ -130,14 +130,6 @@ def _rows(reports: Path) -> Iterator[Standing]:
                 OSError, ValueError, KeyError, TypeError
             ):  # the next run of the site writes it again
                 yield Standing.from_json(json.loads(path.read_bytes()))
-
-
-def _replace(path: Path, content: bytes) -> None:
-    """Write the whole file at once, so that nobody reads half of it."""
-    draft = path.with_name(f".{path.name}-{os.getpid()}")
-    with private_file(draft) as file:
-        file.write(content)
-    draft.replace(path)
 
 
 @contextlib.contextmanager

@@ -106,7 +106,7 @@ def test_no_paper_is_left_in_part(bench: Bench, name: str, error: str) -> None:
     """Whichever file of the run folder cannot be written is not there, and named; exit code 8, and no traceback."""
     bench.file("conftest.py", FULL)
     bench.suite(CALM.format("one"))
-    result = bench.armed(FULL=f"{name}$", ERRNO=error)
+    result = bench.armed(FULL=rf"{name}(-\d+\.new)?$", ERRNO=error)  # or its draft
     assert result.code == 8, result.text
     first, *_ = told(result)
     assert name in first

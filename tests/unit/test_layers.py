@@ -10,7 +10,7 @@ import pytest
 
 PACKAGE = Path(__file__).parents[2] / "pytest_pveha"
 
-EVERYBODY = {"errors", "clock", "extensions"}
+EVERYBODY = {"errors", "clock", "extensions", "whole_files"}
 """What every part may import; ``clock`` itself needs errors alone."""
 
 FIELD = {"inventory", "handles", "observe", "record"}
@@ -22,6 +22,7 @@ ALLOWED: dict[str, set[str]] = {
     "clock": set(),
     "simclock": set(),
     "extensions": set(),
+    "whole_files": set(),
     "inventory": set(),
     "wire": {"inventory"},
     "handles": {"inventory", "wire"},

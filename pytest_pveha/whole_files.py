@@ -1,0 +1,60 @@
+"""Write files atomically: after a full disk or a crash, a file has its old content or all of the new one."""
+
+from __future__ import annotations
+
+import errno
+import os
+import stat
+from pathlib import Path
+
+
+def write_whole(path: Path, content: bytes, mode: int = 0o666, *, new: bool = False) -> None:
+    """Write the file and sync it to the disk. An existing file or link is replaced, unless ``new``.
+
+    Raises:
+        FileExistsError: ``new``, and the path is taken.
+        OSError: it can't be written. Nothing has changed then.
+    """
+    draft = path.with_name(f".{path.name[:100]}-{os.getpid()}.new")
+    try:
+        draft.unlink(missing_ok=True)
+        with os.fdopen(os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode), "wb") as file:
+            file.write(content)
+            file.flush()
+            os.fsync(file.fileno())
+        if new:
+            _link(draft, path)
+        else:
+            draft.replace(path)
+    except OSError as error:
+        raise OSError(error.errno, error.strerror, str(path)) from None  # the draft's name would only confuse
+    finally:
+        if os.path.lexists(draft):
+            draft.unlink()
+
+
+def rewrite(path: Path, content: bytes) -> None:
+    """Write a file that the user named: follow links, and keep the permissions of an existing file.
+
+    What can't be replaced is written in place: a device, a pipe, a mounted file, a file in a read-only folder.
+    """
+    if path.absolute().is_relative_to("/dev") or (path.exists() and not path.is_file()):
+        path.write_bytes(content)
+        return
+    target = Path(os.path.realpath(path))
+    try:
+        write_whole(target, content, stat.S_IMODE(target.stat().st_mode) if target.exists() else 0o666)
+    except OSError as error:
+        if error.errno not in (errno.EACCES, errno.EPERM, errno.EROFS, errno.EBUSY):
+            raise
+        path.write_bytes(content)
+
+
+def _link(draft: Path, path: Path) -> None:
+    """Give the draft that name, unless the name is taken."""
+    try:
+        path.hardlink_to(draft)
+    except OSError as error:
+        if error.errno not in (errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS) or os.path.lexists(path):
+            raise
+        draft.rename(path)  # the file system has no hard links
