@@ -1,4 +1,4 @@
-"""Load a site's own faults, readiness checks and drivers from installed packages.
+"""Load a site's own faults, measures, readiness checks and drivers from installed packages.
 
 A package lists its modules under the entry point group ``pytest_pveha``. Importing a module registers what it defines.
 """
@@ -29,11 +29,17 @@ def load() -> dict[str, str]:
     return packages
 
 
-def load_for_healing(tell: Callable[[str], None]) -> None:
-    """Import every extension that can be, and tell of the others: what they don't need is healed all the same."""
+def load_usable(tell: Callable[[str], None]) -> None:
+    """Import every extension that can be, and tell of the others: what doesn't need them works all the same."""
     _, trouble = _import_all()
     for text in trouble:
         tell(text)
+
+
+@cache
+def usable() -> dict[str, str]:
+    """Return what ``load`` does, without the extensions that can't be imported."""
+    return _import_all()[0]
 
 
 def package_of(module: str) -> str:

@@ -14,7 +14,7 @@ from urllib.parse import quote
 
 from pytest_pveha.clock import Clock, LiveClock
 from pytest_pveha.errors import EvidenceError, HealFailed, PvehaError, SiteBusy, SiteError
-from pytest_pveha.extensions import load_for_healing
+from pytest_pveha.extensions import load_usable
 from pytest_pveha.faults.dead_man import STORE, Keeping, Kept, remembered
 from pytest_pveha.faults.heal_run import heal, run_id
 from pytest_pveha.handles.canary import sweep
@@ -64,7 +64,7 @@ def heal_site(
         HealFailed: an undo failed; the message says what the operator must do.
     """
     declared = load(inventory, raw)
-    load_for_healing(tell)
+    load_usable(tell)
     runs = open_runs(declared.key, os.environ)
     lease = Lease(declared.key)
     if only is None:

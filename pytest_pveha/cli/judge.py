@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import os
 import sys
 from functools import partial
 from pathlib import Path
@@ -11,11 +10,12 @@ from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.output import complain, say
 from pytest_pveha.errors import EvidenceError, UsageError
+from pytest_pveha.whole_files import write_whole
 
 if TYPE_CHECKING:
     from pytest_pveha.judge.verdict import Verdict
 
-SAME, DIFFERENT = 0, 1
+SAME, DIFFERENT, CANT_TELL = 0, 1, 6
 
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -23,8 +23,9 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         "judge",
         help="judge a run again, from its journal alone",
         description="Judges a run again from its journal.jsonl alone and compares with its verdict.json, byte for "
-        "byte. Exit code 0: the same; 1: different. If verdict.json or report.html is missing or empty, as after a "
-        "full disk, it is written. The verdict itself doesn't change the exit code.",
+        "byte. Exit code 0: the same; 1: different; 6: the run used a site's own measure that isn't installed here. "
+        "If verdict.json or report.html is missing or empty, as after a full disk, it is written. "
+        "The verdict itself doesn't change the exit code.",
     )
     parser.add_argument("run_folder", metavar="RUN", type=Path, help="a run folder, as reports/latest, or its journal")
     parser.add_argument(
@@ -55,6 +56,9 @@ def run(options: argparse.Namespace) -> int:
             say(line)
     if other:
         report(f"this run was {other}")
+    if written != again and (missing := lacking_for(folder)):
+        report(f"can't tell whether the journal gives {path}, and nothing was written: {missing}")
+        return SAME if other and written else CANT_TELL  # under other rules, the sealed verdict counts anyway
     if written is None:
         if options.print_json:
             report(f"{path}: there is none to compare with")
@@ -112,14 +116,16 @@ def folder_of(given: Path) -> Path:
 
 
 def judged(folder: Path) -> Verdict:
-    """Judge the folder's journal.
+    """Judge the folder's journal, with the measures of installed extensions.
 
     Raises:
         EvidenceError: the journal can't be read, or was changed.
     """
+    from pytest_pveha.extensions import load_usable
     from pytest_pveha.judge.verdict import judge
     from pytest_pveha.record.journal import read
 
+    load_usable(complain)
     try:
         return judge(read(folder / "journal.jsonl"))
     except EvidenceError as error:
@@ -127,6 +133,14 @@ def judged(folder: Path) -> Verdict:
             f"{error}. This journal can't be judged. If the run was killed and is on a site's register, "
             "`pveha heal` repairs the journal's end; otherwise restore the folder from a copy"
         ) from None
+
+
+def lacking_for(folder: Path) -> str:
+    """Return which measures of the folder's journal aren't installed here, and what to do; empty if all are."""
+    from pytest_pveha.judge.own_measures import lacking
+    from pytest_pveha.record.journal import read
+
+    return lacking(read(folder / "journal.jsonl"))
 
 
 def _bytes(path: Path) -> bytes | None:
@@ -140,10 +154,7 @@ def _bytes(path: Path) -> bytes | None:
 
 def _write(path: Path, content: bytes) -> None:
     try:
-        path.unlink(missing_ok=True)
-        descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o644)
-        with os.fdopen(descriptor, "wb") as file:
-            file.write(content)
+        write_whole(path, content, 0o644)
     except OSError as error:
         raise UsageError(
             f"{path}: is missing and cannot be written ({error.strerror}); try: pveha judge --print"

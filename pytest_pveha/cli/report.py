@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pytest_pveha import __version__
 from pytest_pveha.cli.judge import folder_of
-from pytest_pveha.cli.output import say
+from pytest_pveha.cli.output import complain, say
 from pytest_pveha.errors import EvidenceError, UsageError
+from pytest_pveha.whole_files import write_whole
 
 if TYPE_CHECKING:
     from pytest_pveha.judge.verdict import Verdict
@@ -48,6 +49,8 @@ def run(options: argparse.Namespace) -> int:
     """Write the reports; return the exit code."""
     from pytest_pveha.clock import LiveClock
     from pytest_pveha.evidence.manifest import MANIFEST, RENDERED, SIGNATURE, SIMULATED, SIMULATED_TEXT
+    from pytest_pveha.extensions import load_usable
+    from pytest_pveha.judge.own_measures import lacking
     from pytest_pveha.judge.verdict import dump, judge
     from pytest_pveha.record.journal import being_written, read
     from pytest_pveha.report.files import environment_of, reports
@@ -64,11 +67,13 @@ def run(options: argparse.Namespace) -> int:
     if output == folder and being_written(journal):
         raise EvidenceError(f"{folder}: a run is still writing here; wait until it has ended, or name --output DIR")
     lines = read(journal, tolerant_tail=True)
+    load_usable(complain)
     verdict = judge(lines)
-    known = environment_of(folder, lines) | {
-        "controls": options.controls,
-        "rendered_again": _rendered(folder, verdict, str(LiveClock().utc()), sealed=sealed),
-    }
+    rendered = _rendered(folder, verdict, str(LiveClock().utc()), sealed=sealed)
+    if missing := lacking(lines):
+        rendered += f". The verdict may differ from the run's own, because {missing}"
+        complain(f"the verdict may differ from the run's own, because {missing}")
+    known = environment_of(folder, lines) | {"controls": options.controls, "rendered_again": rendered}
     if not (folder / SIGNATURE).exists():
         known["signer"] = None
     files = {"verdict.json": dump(verdict), **reports(verdict.to_json(), lines, known)}
@@ -108,13 +113,10 @@ def _sealed_verdict(folder: Path) -> Any:
 
 
 def _write(output: Path, files: dict[str, bytes]) -> None:
-    from pytest_pveha.record.private import private_file
-
     try:
         output.mkdir(mode=0o700, parents=True, exist_ok=True)
         for name, content in files.items():
-            with private_file(output / name) as file:
-                file.write(content)
+            write_whole(output / name, content, 0o600)
     except OSError as error:
         raise UsageError(
             f"{error.filename or output}: cannot be written ({error.strerror}); name another folder with --output DIR"

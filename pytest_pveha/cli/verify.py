@@ -5,11 +5,11 @@ from __future__ import annotations
 import argparse
 from pathlib import Path
 
-from pytest_pveha.cli.judge import folder_of, judged
+from pytest_pveha.cli.judge import folder_of, judged, lacking_for
 from pytest_pveha.cli.output import complain, say
 from pytest_pveha.errors import EvidenceError, UsageError
 
-HOLDS, DOES_NOT_HOLD = 0, 1
+HOLDS, DOES_NOT_HOLD, CANT_TELL = 0, 1, 6
 
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -18,7 +18,8 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         help="check a run's seal, and judge it again",
         description=(
             "Checks that the files of a run folder are unchanged since they were sealed, who sealed them, and that the "
-            "journal gives the verdict. Exit code 0: VERIFIED or INTACT; 1: anything else. "
+            "journal gives the verdict. Exit code 0: VERIFIED or INTACT; 6: the run used a site's own measure that "
+            "isn't installed here; 1: anything else. "
             "docs/how-to/verify-evidence.md does the same with ssh-keygen and sha256sum alone."
         ),
     )
@@ -69,12 +70,13 @@ def run(options: argparse.Namespace) -> int:
             approvers=options.approvers,
             timestamp_ca=options.timestamp_ca,
             rejudge=lambda run_folder: dump(judged(run_folder)),
+            lacking=lacking_for,
         )
     except EvidenceError as error:
         raise UsageError(str(error)) from None
     for line in report.lines:
         say(line)
-    if report.ok and options.signed and not report.signed:
+    if (report.ok or report.cant_tell) and options.signed and not report.signed:
         complain("--signed: this run is not signed")
         return DOES_NOT_HOLD
-    return HOLDS if report.ok else DOES_NOT_HOLD
+    return HOLDS if report.ok else CANT_TELL if report.cant_tell else DOES_NOT_HOLD

@@ -41,6 +41,11 @@ class VerifyReport:
     signed: bool
     lines: list[str]
 
+    @property
+    def cant_tell(self) -> bool:
+        """Whether the only finding is that the verdict can't be derived on this machine."""
+        return _cant_tell(self.findings)
+
 
 @dataclass(frozen=True, slots=True)
 class _Seal:
@@ -58,6 +63,7 @@ def verify_run(
     approvers: Path | None = None,
     timestamp_ca: Path | None = None,
     rejudge: Callable[[Path], bytes],
+    lacking: Callable[[Path], str] = lambda run_dir: "",
 ) -> VerifyReport:
     """Verify the manifest, the signature and the verdict of a run folder. Its defects are findings, not errors.
 
@@ -70,6 +76,7 @@ def verify_run(
         approvers: an allowed_signers file of those who may approve. If given, the run must have an approval.
         timestamp_ca: the certificates of the timestamp authority. If given, the run must have a timestamp.
         rejudge: returns the bytes of verdict.json that the folder's journal gives.
+        lacking: returns what this machine lacks to judge that journal as the run did; empty if nothing.
 
     Raises:
         EvidenceError: ``run_dir`` is not a folder, or ``allowed_signers`` or ``approvers`` can't be read.
@@ -82,13 +89,13 @@ def verify_run(
         approved = beside.submit(check_approval, run_dir, approvers_text)
         stamped = beside.submit(check_timestamp, run_dir, timestamp_ca)
         in_manifest = check_manifest(run_dir)
-        verdict, in_verdict = _check_verdict(run_dir, rejudge)
+        verdict, in_verdict = _check_verdict(run_dir, rejudge, lacking)
         simulated, in_marker = _check_simulated(run_dir)
         seal, (approval, in_approval) = sealed.result(), approved.result()
         timestamp, in_timestamp = stamped.result()
     findings = (*in_manifest, *seal.findings, *in_timestamp, *in_verdict, *in_marker, *in_approval)
     lines = ["SIMULATED: this run was made against a simulated site, not a real cluster"] if simulated else []
-    lines += [f"NOT AS SEALED  {finding}" for finding in findings]
+    lines += [f"NOT AS SEALED  {finding}" for finding in findings if finding.kind != "measure"]
     if not in_manifest:
         lines.append(f"manifest   every file is as listed in {MANIFEST}, and there is no other file")
     lines.append(f"signature  {seal.line}")
@@ -105,7 +112,13 @@ def _printable(line: str) -> str:
     return "".join(char if char.isprintable() else ascii(char)[1:-1] for char in line)
 
 
+def _cant_tell(findings: tuple[Finding, ...]) -> bool:
+    return [finding.kind for finding in findings] == ["measure"]
+
+
 def _conclusion(findings: tuple[Finding, ...], seal: _Seal, allowed_signers: Path | None) -> str:
+    if _cant_tell(findings):
+        return "CAN'T TELL: the files are as sealed, but this machine can't check that the journal gives the verdict"
     if findings:
         return f"NOT VERIFIED: {len(findings)} finding{'s' if len(findings) > 1 else ''}; do not rely on this folder"
     if not seal.signed:
@@ -148,7 +161,9 @@ def _verified_signer(run_dir: Path, armored: str, allowed: str, identity: str | 
     return identity
 
 
-def _check_verdict(run_dir: Path, rejudge: Callable[[Path], bytes]) -> tuple[list[str], list[Finding]]:
+def _check_verdict(
+    run_dir: Path, rejudge: Callable[[Path], bytes], lacking: Callable[[Path], str]
+) -> tuple[list[str], list[Finding]]:
     """Return the report's lines on the verdict, and the findings against it."""
     for name in ("journal.jsonl", "verdict.json"):
         if not is_plain_file(run_dir / name):
@@ -166,6 +181,8 @@ def _check_verdict(run_dir: Path, rejudge: Callable[[Path], bytes]) -> tuple[lis
             f"the run was {other}. They give another verdict.json, which does not mean that anything was changed. To "
             "derive the sealed one again, use the version of pytest-pveha that wrote it"
         ], []
+    if missing := lacking(run_dir):
+        return [f"can't be derived here: {missing}"], [Finding("measure", "verdict.json", missing)]
     return [], [Finding("verdict", "verdict.json", "differs from what the journal gives when judged again")]
 
 

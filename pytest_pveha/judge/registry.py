@@ -53,6 +53,9 @@ class Measure:
 MEASURES: Final[dict[str, Definition]] = {}
 """Every measure by its name in journals."""
 
+MODULES: Final[dict[str, str]] = {}
+"""Measure → the module that defines it."""
+
 
 @dataclass(frozen=True, slots=True)
 class Definition:
@@ -83,7 +86,7 @@ class Definition:
         name = claimed.__name__
         if name in MEASURES:
             raise ValueError(f"two measures have the name {name}")
-        MEASURES[name] = self
+        MEASURES[name], MODULES[name] = self, claimed.__module__
 
         @wraps(claimed)
         def named(*args: P.args, **kwargs: P.kwargs) -> Measure:

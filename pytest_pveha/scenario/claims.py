@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from pytest_pveha.errors import NoProxmox, UsageError
 from pytest_pveha.judge import Measure
+from pytest_pveha.judge.own_measures import origin
 from pytest_pveha.judge.registry import MEASURES, UNWATCHED
 from pytest_pveha.observe.audits import CLUSTER
 from pytest_pveha.observe.observer import Observer
@@ -77,6 +78,7 @@ class Claims:
                     "op": op,
                     "objective": value,
                     "unit": measure.unit,
+                    **origin(measure.measure),
                 },
             )
 

@@ -46,5 +46,5 @@ def test_a_broken_extension_keeps_nobody_from_healing(package: Path) -> None:
     """It is told, and the others are there."""
     package.write_text("import nothing_of_that_name\n")
     told: list[str] = []
-    extensions.load_for_healing(told.append)
+    extensions.load_usable(told.append)
     assert [text.partition(" can't")[0] for text in told] == ["the extension acme of acme-pveha 1.2"]

@@ -1,0 +1,44 @@
+"""Measures of a site's own: where a claim's measure comes from, and whether it is installed here."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from pytest_pveha.extensions import usable
+from pytest_pveha.judge.records import text
+from pytest_pveha.judge.registry import MEASURES, MODULES
+from pytest_pveha.record.journal import Line
+
+
+def origin(measure: str) -> dict[str, str]:
+    """Return the fields by which a claim says where its measure is defined; none for one of ours."""
+    module = MODULES.get(measure, __name__)
+    top = module.partition(".")[0]
+    if top == __name__.partition(".")[0]:
+        return {}
+    return {"package": package} if (package := usable().get(top)) else {"module": module}
+
+
+def lacking(lines: Iterable[Line]) -> str:
+    """Return which measures of this journal are missing here or have another version, and what to do; else empty.
+
+    Only compares names. A journal may come from anybody, so nothing that it names is imported.
+    """
+    claims = (line.data for line in lines if line.kind == "claim")
+    sources = {tuple(text(claim.get(key)) for key in ("measure", "package", "module")) for claim in claims}
+    return "; ".join(filter(None, (_lacks(*source) for source in sorted(sources))))
+
+
+def _lacks(measure: str, package: str, module: str) -> str:
+    here = origin(measure).get("package", "")
+    if measure in MEASURES and package in ("", here):
+        return ""
+    if package:
+        instead = f"{here} is installed" if here else "it isn't installed"
+        return f"the measure {measure!r} comes from the package {package!r}, but {instead}: install that version"
+    if module:
+        return (
+            f"the measure {measure!r} comes from the module {module!r}, which only pytest loads: install it as a "
+            "package, as docs/how-to/extend.md describes"
+        )
+    return f"the measure {measure!r} is unknown here: install the site's package that defines it"
