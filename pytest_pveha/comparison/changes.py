@@ -13,6 +13,9 @@ from pytest_pveha.judge.records import mapping, strings
 _MOST: Final = 20
 """How many changes of one kind are listed."""
 
+_PARTIAL: Final = "+secret"
+"""Suffix of the digests that leave out a secret; docs/reference/journal.md has the format."""
+
 
 def opening(folder: Path) -> dict[str, Any]:
     """Return the first line's data of a run's journal, with ``site``: how the run found the site. Empty if unreadable.
@@ -68,10 +71,18 @@ def _configuration(before: Mapping[str, Any], now: Mapping[str, Any]) -> list[st
         if part not in old or part not in new:
             rows.append(f"configuration: {part} is {'new' if part not in old else 'gone'}")
             continue
-        items = dict(mapping(old[part]).items() ^ mapping(new[part]).items())
+        was, is_ = mapping(old[part]), mapping(new[part])
+        items = [item for item in {*was, *is_} if _differs(was.get(item), is_.get(item))]
         if items:
             rows.append(f"configuration: {part}: {', '.join(sorted(item or 'the file' for item in items))}")
     return _short(rows, "configuration")
+
+
+def _differs(was: object, now: object) -> bool:
+    """Whether an item's digests show a change. One that leaves out a secret can't be compared with a whole one."""
+    if was is None or now is None:
+        return True
+    return was != now and str(was).endswith(_PARTIAL) == str(now).endswith(_PARTIAL)
 
 
 def _errors(before: Mapping[str, Any], now: Mapping[str, Any]) -> list[str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
@@ -18,10 +19,14 @@ from pytest_pveha.wire.web_page import WebPage, get_page, server
 class Page:
     """A web page, and the HTTP status that it returns while its application works."""
 
-    url: str
+    url: str = field(repr=False)
     expect: int
     moved: Mapping[str, str] = field(default_factory=dict, compare=False, repr=False)
     """Its guest's ``moved``."""
+
+    def __str__(self) -> str:
+        """Return the URL for messages: without parameters, query and fragment, which may hold a token."""
+        return re.sub(r"([;?#]).*", r"\1…", self.url)
 
     @property
     def place(self) -> tuple[str, int]:

@@ -1,6 +1,7 @@
 """Digests of configured values. Journals get only the digest, because a value may be a password.
 
-In memory a digest also keeps the lines that are known to hold no secret, so that a reason can quote what changed.
+A weak password can be guessed from its hash, so the stored digest leaves out lines that may hold a secret. In memory a
+digest still covers them. It also keeps the lines that are known to hold none, so that a reason can quote what changed.
 """
 
 from __future__ import annotations
@@ -28,19 +29,40 @@ _PUBLIC_LINES = re.compile(
     r"(?:osd|mon)_\w+|(?:public|cluster)_network)(?: |$)"  # ceph.conf
 )
 """Beginnings of the lines of other files that are no secrets."""
+_SECRET = re.compile(
+    r"pass|pwd|secret|token|key|psk|credential|auth|login|community|://[^/\s]*@|^(?:args|env|lxc\.environment\S*) ",
+    re.IGNORECASE,
+)
+"""Marks a setting's name with one of its lines as possibly secret: `cipassword`, a mount's `password=`, a proxy's
+login, a storage plugin's key, free arguments and environments."""
+_HARMLESS = re.compile(r"secauth|auth_\w+_required|key(?:ring|board|ctl)|sshkeys|token_(?:coefficient|retransmit)")
+"""Usual settings with such a word that hold no secret."""
+
+PARTIAL = "+secret"
+"""Suffix of a stored digest that leaves out lines."""
 
 
 class Digest(str):
-    """What the journal has of a value, with the value's lines that may be shown."""
+    """What the journal has of a value, with the value's lines that may be shown. Two are equal if their values are."""
 
-    __slots__ = ("lines",)
+    __slots__ = ("lines", "whole")
     lines: tuple[str, ...]
+    whole: str
+    """The digest of the whole value. Journals of rules 4 and older have it in place of the partial one."""
+
+    def __eq__(self, other: object) -> bool:
+        return self.whole == other.whole if isinstance(other, Digest) else other in (str(self), self.whole)
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
+
+    __hash__ = str.__hash__
 
 
-def showing(stored: str, lines: Iterable[str]) -> str:
+def showing(stored: str, lines: Iterable[str], whole: str = "") -> str:
     """Return the stored text, which keeps these lines for ``difference``."""
     digest = Digest(stored)
-    digest.lines = tuple(lines)
+    digest.lines, digest.whole = tuple(lines), whole or stored
     return digest
 
 
@@ -49,10 +71,21 @@ def digested(values: Mapping[str, str], file: str = "") -> dict[str, str]:
     found = {}
     for key, value in sorted(values.items()):
         public = _PUBLIC_FILES.fullmatch(file or key) or _PUBLIC_KEYS.fullmatch(key.partition(" (")[0])
-        lines = (" ".join(line.partition("#")[0].split()) for line in value.split("\n"))
-        shown = (line.removeprefix(f"{key}: ") for line in lines if public or _PUBLIC_LINES.match(line))
-        found[key] = showing(hashlib.sha256(value.encode()).hexdigest()[:8], shown)
+        shown, hashed = [], []
+        for line in value.split("\n"):
+            setting, _, comment = line.partition("#")
+            setting = " ".join(setting.split())
+            if is_public := public or _PUBLIC_LINES.match(setting):
+                shown.append(setting.removeprefix(f"{key}: "))
+            if not _SECRET.search(_HARMLESS.sub("", comment if is_public else f"{key} {line}")):
+                hashed.append(line)
+        rest = "\n".join(hashed)
+        found[key] = showing(_hash(rest) + PARTIAL * (rest != value), shown, _hash(value))
     return found
+
+
+def _hash(text: str) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()[:8]
 
 
 def difference(before: str | None, after: str | None) -> str:

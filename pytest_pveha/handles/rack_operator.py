@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import subprocess
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -10,6 +9,7 @@ from types import MappingProxyType
 
 from pytest_pveha.clock import Clock
 from pytest_pveha.errors import ProtocolError, TimedOut, Unreachable
+from pytest_pveha.inventory.secrets import without_secrets
 
 CALL = 30.0
 """Seconds allowed for a command that tells people something."""
@@ -57,7 +57,7 @@ def call(
         what: the command in words, for messages.
         key: the inventory's key that names it.
         text: its standard input.
-        environment: what its environment has besides ours.
+        environment: what its environment has besides ours. It doesn't get the inventory's secrets.
 
     Raises:
         ProtocolError: the command failed.
@@ -70,7 +70,7 @@ def call(
             stdout=subprocess.DEVNULL,
             stderr=subprocess.PIPE,
             text=True,
-            env={**os.environ, **environment},
+            env={**without_secrets(), **environment},
         )
     except OSError as error:
         raise ProtocolError(f"{what} can't be started: {words[0]}: {error.strerror}; look at {key}") from None

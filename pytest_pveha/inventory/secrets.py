@@ -28,6 +28,14 @@ FORMS: Final = "env:NAME, file:PATH (mode 0600) or cmd:COMMAND"
 COMMAND_SECONDS: Final = 30.0
 MAX_SECRET: Final = 64 * 1024
 
+_VARIABLES = {"PVEHA_TOKEN_SECRET", "PVEHA_BMC_PASSWORD"}
+"""Environment variables with secrets: the usual two, and each one that a reference has named in this process."""
+
+
+def without_secrets() -> dict[str, str]:
+    """Return our environment without the inventory's secrets, for programs that don't need them."""
+    return {name: value for name, value in os.environ.items() if name not in _VARIABLES}
+
 
 @dataclass(frozen=True, slots=True, repr=False)
 class SecretRef:
@@ -55,6 +63,8 @@ class SecretRef:
                 shlex.split(source)
             except ValueError:
                 raise ValueError("has an open quote after cmd:; expected a command line, run without a shell") from None
+        if kind == "env":
+            _VARIABLES.add(source)
         return cls(kind, source)
 
     @classmethod

@@ -152,15 +152,15 @@ def compare(observer: Observer, guest: Guest, node: str, before: Marks) -> Answe
         if page.url not in before.pages:
             continue
         if (shown := _shown(observer, page)) is None:
-            silent.append(f"{page.url} doesn't answer")
+            silent.append(f"{page} doesn't answer")
             continue
         stable = before.pages[page.url]
         if how := _differs(stable, shown[0]):
-            wrong.append(f"{page.url} shows another page, {how}")
+            wrong.append(f"{page} shows another page, {how}")
         else:
             before.pages[page.url] = stable & shown[0]
         if (was := before.certificates.get(page.url)) and shown[1] not in (was, was.removesuffix(EXPIRED)):
-            wrong.append(f"{page.url} has another certificate ({was} → {shown[1] or 'none'})")
+            wrong.append(f"{page} has another certificate ({was} → {shown[1] or 'none'})")
     if before.name is not None:
         name, ahead = _inside(observer, guest, node)
         if name is None:

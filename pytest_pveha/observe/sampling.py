@@ -17,6 +17,7 @@ from dataclasses import asdict
 from typing import Any, Protocol
 
 from pytest_pveha.clock import SECOND, Clock, LiveClock
+from pytest_pveha.inventory.secrets import without_secrets
 from pytest_pveha.observe.sampler import FAST, SLOW, Probe, Sampler
 from pytest_pveha.record.journal import Write
 
@@ -129,7 +130,7 @@ class SamplerProcess:
             stdout=subprocess.PIPE,
             text=True,
             start_new_session=True,  # Ctrl-C must not end it while something is broken
-            env={**os.environ, "PYTHONPATH": os.pathsep.join(path for path in sys.path if path)},
+            env={**without_secrets(), "PYTHONPATH": os.pathsep.join(path for path in sys.path if path)},
         )
         self._reader = threading.Thread(target=self._read, name="sampler", daemon=True)
         self._reader.start()

@@ -6,6 +6,7 @@ import subprocess
 
 from pytest_pveha.clock import Clock, Deadline
 from pytest_pveha.errors import ProtocolError
+from pytest_pveha.inventory.secrets import without_secrets
 
 _ANSWERED, _SILENT = 0, 1
 """ping(8): status 1 if no reply came, 2 on any other error."""
@@ -26,6 +27,7 @@ def pinged(host: str, clock: Clock, deadline: Deadline) -> bool:
             stdout=subprocess.DEVNULL,
             stderr=subprocess.PIPE,
             text=True,
+            env=without_secrets(),
         )
     except OSError as error:
         raise ProtocolError(f"ping cannot be run on this machine ({error.strerror}): install iputils-ping") from None

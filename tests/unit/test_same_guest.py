@@ -29,6 +29,7 @@ class Shown:
     """A page whose server gives these answers, the last one again and again."""
 
     url, expect = URL, 200
+    __str__ = Page.__str__
 
     def __init__(self, *answers: str | Exception, certificate: bytes = b"") -> None:
         self._answers, self._certificate = list(answers), certificate
@@ -179,3 +180,11 @@ def test_a_page_that_had_no_certificate_needs_none() -> None:
     """Whoever adds TLS meanwhile harms nobody."""
     again = guest(SHOP.format("new"), certificate=certificate(*OURS))
     assert compare(observer(again), again, "n1", marks()).verdict == "yes"
+
+
+def test_a_reason_leaves_out_the_query_of_a_page(monkeypatch: pytest.MonkeyPatch) -> None:
+    """It may hold a token, and auditors read the reason."""
+    monkeypatch.setattr(Shown, "url", f"{URL}?token=hunter2")
+    before, now = marks(), guest("<h1>Hats</h1>")
+    answer = compare(observer(now), now, "pve1", before)
+    assert (answer.verdict, URL in answer.saw, "hunter2" in answer.saw) == ("no", True, False)
