@@ -19,30 +19,43 @@ for (name in sites) {
 parallel rows
 
 def test(String site, String alarm) {
+    def commit = null // of the first checkout; the plan and the run use the same one
     stage("${site}: readiness") {
-        on(site) { judge(site, alarm, 'readiness', sh(script: '. jenkins/readiness.sh', returnStatus: true)) }
+        on(site, commit) {
+            commit = sh(script: 'git rev-parse HEAD', returnStdout: true).trim()
+            judge(site, alarm, 'readiness', sh(script: '. jenkins/readiness.sh', returnStatus: true))
+        }
     }
     if (!params.DESTRUCTIVE) {
         return
     }
     def plan = ''
+    def approved = ''
     stage("${site}: approval") {
-        on(site) {
+        on(site, commit) {
             sh '. jenkins/plan.sh'
-            plan = readFile('plan.txt')
+            plan = readFile(file: 'plan.txt', encoding: 'UTF-8')
+            approved = readFile(file: 'plan.json', encoding: 'UTF-8')
         }
         // outside of on(): a question that waits for days must hold neither the cluster nor an executor
-        timeout(time: 3, unit: 'DAYS') { input(message: "Break this on ${site}?\n\n${plan}", ok: 'Break it') }
+        timeout(time: 3, unit: 'DAYS') { input(message: "Break this on ${site}?\n\nCommit ${commit}\n\n${plan}", ok: 'Break it') }
     }
     stage("${site}: destructive run") {
-        on(site) {
+        on(site, commit) {
+            writeFile(file: 'plan-approved.json', text: approved, encoding: 'UTF-8')
+            sh '. jenkins/approved.sh'
             def code = null
             try {
-                code = sh(script: '. jenkins/destructive.sh', returnStatus: true)
+                code = watched('. jenkins/destructive.sh')
             } finally {
-                // aborted or killed, not ended by itself: nobody knows yet whether everything is healed
-                if (!(code in 0..9) && sh(script: '. jenkins/heal.sh', returnStatus: true) != 0) {
-                    alert(site, alarm)
+                def ended = false
+                try {
+                    // aborted or killed, not ended by itself: nobody knows yet whether everything is healed
+                    ended = code in 0..9 || watched('. jenkins/heal.sh') == 0
+                } finally {
+                    if (!ended) { // also if the agent is lost, and no step runs there; mail needs none
+                        alert(site, alarm)
+                    }
                 }
             }
             judge(site, alarm, 'destructive run', code)
@@ -50,11 +63,21 @@ def test(String site, String alarm) {
     }
 }
 
-// Run the steps on the site's agent, alone on the cluster, with its secrets; then keep the evidence.
-def on(String site, Closure steps) {
+// Return the script's exit code. Jenkins would wait for a lost agent without end, so give up when jenkins/alive.sh falls silent.
+def watched(String script) {
+    def code = null
+    timeout(time: 10, unit: 'MINUTES', activity: true) { code = sh(script: script, returnStatus: true) }
+    return code
+}
+
+// Run the steps on the site's agent, at that commit if one is given, alone on the cluster, with its secrets; then keep the evidence.
+def on(String site, String commit, Closure steps) {
     node("pveha-${site}") {
         ws("pveha/${site}") { // the same folder each time: later runs read the earlier ones in reports/
-            checkout scm
+            checkout scm // may fetch a newer commit
+            if (commit) {
+                sh "git checkout --quiet --force --detach ${commit}"
+            }
             sh '. jenkins/prepare.sh'
             lock("cluster-${site}") {
                 withCredentials([
@@ -90,5 +113,5 @@ def judge(String site, String alarm, String what, int code) {
 }
 
 def alert(String site, String alarm) {
-    mail(to: alarm, subject: "${site} isn't healed", body: "Look at the site now, then type: pveha heal sites/${site}.yml\n${env.BUILD_URL}")
+    mail(to: alarm, subject: "${site} may not be healed", body: "Look at the site now, then type: pveha heal sites/${site}.yml\n${env.BUILD_URL}")
 }

@@ -1,4 +1,5 @@
 # Heals what an aborted run left. While that run still heals by itself, the site is in use (exit code 6): try again.
+. jenkins/alive.sh
 tries=${HEAL_TRIES:-40}
 code=6
 while [ "$code" = 6 ] && [ "$tries" -gt 0 ]; do

@@ -23,6 +23,8 @@ from pytest_pveha.scenario.planning import Document, digest, parse
 _AGREED = ("role", "blast", "breaks", "families", "expected_seconds", "site_reset", "combined")
 """The approved fields of a test. The run chooses the target of a role when the test begins, within the consent."""
 
+_AGAIN = "have the plan made and approved again"
+
 
 @dataclass(frozen=True, slots=True)
 class Approved:
@@ -127,28 +129,32 @@ def _signed(
 def _objections(plan: Document, inventory: Inventory, tests: Sequence[Document], now: datetime) -> Iterator[str]:
     consent = inventory.model.consent
     assert consent is not None
-    again = "have the plan made and approved again"
     if plan.get("cluster") != consent.cluster:
-        yield f"the approved plan is for cluster {plan.get('cluster')}, this inventory for {consent.cluster}; {again}"
+        yield f"the approved plan is for cluster {plan.get('cluster')}, this inventory for {consent.cluster}; {_AGAIN}"
     window = {"not_before": consent.not_before.isoformat(), "not_after": consent.not_after.isoformat()}
     if plan.get("window") != window or not consent.not_before <= now < consent.not_after:
         yield (
             f"the approved plan is for the window {_span(plan.get('window'))}, the consent's is {_span(window)}, and "
-            f"it is {now.isoformat(timespec='seconds')}; {again}"
+            f"it is {now.isoformat(timespec='seconds')}; {_AGAIN}"
         )
     if plan.get("node_digest") != consent.node_digest:
-        yield f"the approved plan is for other nodes ({plan.get('node_digest')}) than the consent; {again}"
-    if plan.get("inventory_sha256") != inventory.sha256:
+        yield f"the approved plan is for other nodes ({plan.get('node_digest')}) than the consent; {_AGAIN}"
+    yield from not_covered(plan, inventory.sha256, tests)
+
+
+def not_covered(plan: Document, inventory_sha256: str, tests: Sequence[Document]) -> Iterator[str]:
+    """Yield why an approved plan doesn't cover a run of these tests with that inventory."""
+    if plan.get("inventory_sha256") != inventory_sha256:
         yield (
-            f"the inventory was changed since the plan was made: its checksum is {inventory.sha256}, "
-            f"the approved plan's {plan.get('inventory_sha256')}; {again}"
+            f"the inventory was changed since the plan was made: its checksum is {inventory_sha256}, "
+            f"the approved plan's {plan.get('inventory_sha256')}; {_AGAIN}"
         )
     left = Counter(_agreed(test) for test in plan["tests"])
     left.subtract(_agreed(test) for test in tests if test["destructive"])
     if strange := [test["id"] for test in tests if test["destructive"] and left[_agreed(test)] < 0]:
         yield (
             f"{', '.join(dict.fromkeys(strange))}: not in the approved plan, or it says now that it breaks something "
-            f"else; leave out what was not approved, or {again}"
+            f"else; leave out what was not approved, or {_AGAIN}"
         )
 
 

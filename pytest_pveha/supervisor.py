@@ -1,8 +1,10 @@
 """The supervisor: a process in a session of its own that outlives a run and heals what a dead run left broken.
 
 The run talks to it by its standard input. ``done`` means that the run ended and nothing needs healing. End of file
-without ``done`` means that the run was killed (kill -9, the out-of-memory killer, an aborted Jenkins job), so the
-supervisor heals.
+without ``done`` means that the run was killed (kill -9, the out-of-memory killer), so the supervisor heals.
+
+It survives SIGTERM: Jenkins sends that to all descendants of an aborted step, whatever their environment and session
+(jenkinsci/jenkins 0108b593, hudson/util/ProcessTree.java, UnixProcess.killRecursively).
 """
 
 from __future__ import annotations
@@ -11,8 +13,10 @@ import contextlib
 import os
 import re
 import select
+import signal
 import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 from pytest_pveha.errors import PvehaError
@@ -38,7 +42,7 @@ class Supervisor:
         environment["PYTHONPATH"] = os.pathsep.join(path for path in sys.path if path)
         # the supervisor runs in /, where a relative path would lead elsewhere
         environment["PVEHA_STATE"] = str(state_home(os.environ))
-        with private_file(run_dir / "raw" / "supervisor.log") as log:
+        with private_file(run_dir / "raw" / "supervisor.log") as log, _sigterm_blocked():
             self._process = subprocess.Popen(
                 [sys.executable, "-m", "pytest_pveha.supervisor", str(run_dir), str(inventory), str(os.getpid())],
                 stdin=subprocess.PIPE,
@@ -57,7 +61,19 @@ class Supervisor:
         self._process.wait()
 
 
+@contextlib.contextmanager
+def _sigterm_blocked() -> Iterator[None]:
+    """Block SIGTERM. A child inherits that, so the supervisor is safe until it has set its handler."""
+    before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
+    try:
+        yield
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, before)
+
+
 def main() -> int:
+    signal.signal(signal.SIGTERM, lambda number, frame: None)  # not SIG_IGN, which its own children would inherit
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})
     run_dir, inventory, run = Path(sys.argv[1]), Path(sys.argv[2]), _process(int(sys.argv[3]))
     _spared()
     raw = _text(inventory)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import signal
 import subprocess
@@ -10,6 +11,8 @@ from pathlib import Path
 
 import pytest
 from cli_kit import ROOT, SIMULATED, Shell
+
+from pytest_pveha.scenario.planning import canonical
 
 KILLED = ROOT / "suites" / "guests" / "test_each_guest.py"
 POWER_LOSS = ROOT / "suites" / "nodes" / "test_power_loss.py"
@@ -42,6 +45,15 @@ def step(workspace: Shell, name: str, **more: str) -> subprocess.Popen[str]:
         text=True,
         start_new_session=True,
     )
+
+
+def with_pveha(workspace: Shell, script: str) -> str:
+    """Return a PATH on which ``pveha`` is that shell script."""
+    fake = workspace.place / "bin"
+    fake.mkdir()
+    (fake / "pveha").write_text(f"#!/bin/sh\n{script}\n")
+    (fake / "pveha").chmod(0o755)
+    return f"{fake}:{workspace.environment['PATH']}"
 
 
 def test_the_exit_code_of_pytest_is_that_of_the_step(workspace: Shell) -> None:
@@ -77,11 +89,30 @@ def test_an_aborted_build_heals_the_site(workspace: Shell, number: signal.Signal
 
 def test_a_site_that_stays_in_use_is_reported(workspace: Shell) -> None:
     """After the last try, the step ends with pveha's exit code."""
-    fake = workspace.place / "bin"
-    fake.mkdir()
-    (fake / "pveha").write_text("#!/bin/sh\necho asked\nexit 6\n")
-    (fake / "pveha").chmod(0o755)
-    path = f"{fake}:{workspace.environment['PATH']}"
-    heal = step(workspace, "heal", PATH=path, HEAL_TRIES="3", HEAL_PAUSE="0")
+    heal = step(workspace, "heal", PATH=with_pveha(workspace, "echo asked; exit 6"), HEAL_TRIES="3", HEAL_PAUSE="0")
     printed, _ = heal.communicate()
     assert (heal.returncode, printed.splitlines().count("asked")) == (6, 3)
+
+
+@pytest.mark.slow
+def test_the_run_stays_within_the_approved_plan(workspace: Shell) -> None:
+    """The step fails if that plan lacks a test, or is of another inventory."""
+    step(workspace, "plan").communicate()
+    plan = json.loads((workspace.place / "plan.json").read_bytes())
+    for approved, code in (({}, 0), ({"tests": []}, 1), ({"inventory_sha256": "0" * 64}, 1)):
+        (workspace.place / "plan-approved.json").write_bytes(canonical(plan | approved))
+        again = step(workspace, "approved")
+        printed, _ = again.communicate()
+        assert (again.returncode, "Nothing was broken: " in printed) == (code, bool(code)), printed
+
+
+def test_a_silent_step_shows_that_the_agent_is_alive(workspace: Shell) -> None:
+    """Until it ends: no process is left that keeps its output open."""
+    heal = step(
+        workspace, "heal", PATH=with_pveha(workspace, "until [ -e seen ]; do sleep 0.1; done"), ALIVE_SECONDS="1"
+    )
+    assert heal.stdout is not None
+    assert "(the agent is alive)\n" in heal.stdout
+    (workspace.place / "seen").touch()
+    heal.communicate()
+    assert heal.returncode == 0

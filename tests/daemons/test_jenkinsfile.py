@@ -77,6 +77,27 @@ def test_each_exit_code_has_its_result(codes: dict[str, object], told: list[str]
     ] * bool(ended)
 
 
+def test_the_run_has_the_commit_and_the_plan_that_were_approved() -> None:
+    """Commits that are pushed meanwhile aren't used, and nothing is broken if today's plan has more."""
+    done = play(True)
+    assert [line for line in done if " at commit" in line] == []
+    assert done[-5:-2] == [
+        "write the plan to plan-approved.json",
+        "sh . jenkins/approved.sh",
+        "sh . jenkins/destructive.sh",
+    ]
+    assert "sh . jenkins/destructive.sh" not in play(True, approved=1)
+
+
+def test_a_lost_agent_alerts_a_person() -> None:
+    """Nothing can be healed or archived there."""
+    assert play(True, destructive="lost")[-3:] == [
+        "sh . jenkins/destructive.sh",
+        "mail ha-on-call@example.org",
+        "berlin ended: the agent is offline",
+    ]
+
+
 def test_a_site_that_is_not_ready_is_not_asked_about() -> None:
     """A build that failed its readiness ends there."""
     done = play(True, readiness=1)
@@ -85,6 +106,7 @@ def test_a_site_that_is_not_ready_is_not_asked_about() -> None:
 
 
 def test_every_script_is_there() -> None:
-    """The scripts that the Jenkinsfile names, and no others."""
-    named = set(re.findall(r"\. (jenkins/\w+\.sh)", (ROOT / "Jenkinsfile").read_text()))
+    """The scripts that the Jenkinsfile and its scripts name, and no others."""
+    texts = [path.read_text() for path in (ROOT / "Jenkinsfile", *ROOT.glob("jenkins/*.sh"))]
+    named = set(re.findall(r"(?:\.|python) (jenkins/\w+\.\w+)", "".join(texts)))
     assert named == {str(path.relative_to(ROOT)) for path in (ROOT / "jenkins").iterdir()}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import select
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -110,3 +111,21 @@ def test_the_supervisor_has_the_secrets_of_the_inventory(tmp_path: Path, monkeyp
     environment = begun(tmp_path, monkeypatch)["env"]
     assert environment["JENKINS_PVE_TOKEN"] == "secret"
     assert not {*COOKIE, "JENKINS_NODE_COOKIE"} & environment.keys()
+
+
+def test_the_supervisor_survives_an_aborted_build(tmp_path: Path) -> None:
+    """Jenkins sends SIGTERM to all children of the run, also to one that is just starting. It still tries to heal."""
+    (tmp_path / "raw").mkdir()
+    words = [sys.executable, "-c", DYING, str(tmp_path)]
+    with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as run:
+        assert run.stdout is not None
+        supervisor = os.pidfd_open(int(run.stdout.readline()))
+        try:
+            for _ in range(5):
+                signal.pidfd_send_signal(supervisor, signal.SIGTERM)
+                assert select.select([supervisor], [], [], 0.2)[0] == []
+            run.kill()
+            assert select.select([supervisor], [], [], LONG)[0] == [supervisor]
+        finally:
+            os.close(supervisor)
+    assert "nowhere.yml" in (tmp_path / "raw" / "supervisor.log").read_text()
