@@ -14,6 +14,8 @@ GIVEN_UP: dict[str, str] = {
     "foresight": "a module of the package, which architecture.md named",
     "hooks": "a module of the package, which architecture.md named",
     "verdict/tests[].repaired/required was True and is False": "every verdict still has it, but those of 24db915 don't",
+    "destroy-unreferenced-disks": "a parameter of Proxmox VE that we sent, and no user gave",
+    "purge": "a parameter of Proxmox VE that we sent, and no user gave",
 }
 """A name that is gone on purpose, as the message has it → why no user misses it."""
 
