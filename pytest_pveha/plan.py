@@ -54,6 +54,7 @@ from pytest_pveha.scenario.read_only import visited
 from pytest_pveha.scenario.run_plan import Plan
 from pytest_pveha.suite_test import SuiteTest
 from pytest_pveha.targets import switches
+from pytest_pveha.whole_files import rewrite
 
 DAY = 86400.0
 
@@ -297,7 +298,7 @@ class Preview:
         if given := self._config.getoption("--pveha-plan-json"):
             path = self._config.invocation_params.dir / Path(given).expanduser()
             try:
-                path.write_bytes(raw)
+                rewrite(path, raw)
             except OSError as error:
                 raise pytest.UsageError(f"--pveha-plan-json {path}: {error.strerror}") from None
         refused = refusals(document, self._inventory, LiveClock().utc())

@@ -12,6 +12,7 @@ from pytest_pveha.errors import EvidenceError
 from pytest_pveha.evidence.manifest import MANIFEST, SIGNATURE, check_manifest, is_plain_file
 from pytest_pveha.evidence.verify import verify_run
 from pytest_pveha.history.entry import Entry, entry
+from pytest_pveha.judge.own_measures import lacking
 from pytest_pveha.judge.records import mapping
 from pytest_pveha.judge.verdict import dump, judge
 from pytest_pveha.record.journal import Line, read
@@ -58,9 +59,14 @@ def read_folder(folder: Path) -> Entry:
         journals.append(read(run / "journal.jsonl"))  # only once, because it takes a while
         return dump(judge(journals[0]))
 
+    def missing(run: Path) -> str:
+        return lacking(journals[0])
+
     try:
         # first what is quick: a killed run has no manifest, and its journal may be long
-        findings = check_manifest(folder) or verify_run(folder, rejudge=again).findings
+        findings = check_manifest(folder) or verify_run(folder, rejudge=again, lacking=missing).findings
+        if [finding.kind for finding in findings] == ["measure"]:
+            raise EvidenceError(f"can't be judged here: {findings[0].text}")
         if findings:
             raise EvidenceError(f"changed since it was sealed: {findings[0]}")
         verdict = mapping(json.loads((folder / "verdict.json").read_text(encoding="utf-8")))

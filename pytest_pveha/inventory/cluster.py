@@ -35,7 +35,7 @@ class SiteBlock(Block):
     """How often each guest is probed around a fault. Lower it if a firewall limits connections."""
     notify: Argv | None = None
     """A command, without a shell, that is called before each loss of a node on a real site. Its environment has
-    `PVEHA_SITE`, `PVEHA_NODE`, `PVEHA_FAULT` and `PVEHA_EXPECTED_SECONDS`."""
+    `PVEHA_SITE`, `PVEHA_NODE`, `PVEHA_FAULT` and `PVEHA_EXPECTED_SECONDS`, but none of the inventory's secrets."""
 
 
 class Api(Block):

@@ -254,3 +254,8 @@ def verified(guest: Guest) -> Check:
         return yes(state) if word == "ok" else no(state)
 
     return Check("backup-verified", "The newest backup was verified", "make a verify job", ask)
+
+
+# Copies of the first release's suites import these names.
+BACKUP_CHECKS = (_recent, _whole, _verified, _key, _covered, outside)
+SERVER_CHECK = server_agrees

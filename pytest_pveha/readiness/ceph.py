@@ -355,3 +355,8 @@ _APART = ("ceph_public", "ceph_cluster", "guest")
 
 def _osd_map(observer: Observer) -> OsdMap:
     return told_by(observer, lambda node: shell.osd_map(node, observer.site.clock.deadline(ASK)))
+
+
+# Copies of the first release's suites import these names.
+BLOCKERS = (_whole, _flags, _copies)
+FINDINGS = (_mon_hosts, _managers, _complaints, _mutes, _room, _spare_place, _one_osd, _even)

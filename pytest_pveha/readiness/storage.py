@@ -338,3 +338,8 @@ def redundant(observer: Observer) -> Answer:
             f"still, and HA cannot help"
         )
     return yes(f"{', '.join(sorted(observer.site.served))}: declared redundant")
+
+
+# Copies of the first release's suites import these names.
+SOUND = (room, pools_whole)
+REDUNDANT = redundant

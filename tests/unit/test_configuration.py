@@ -89,7 +89,7 @@ def test_a_change_shows_its_values_unless_they_may_be_secret(file: str, before: 
     )
     assert changes(found, now)[0].in_words.endswith(words)
     stored = json.loads(json.dumps(deepcopy(found)))
-    assert all(re.fullmatch("[0-9a-f]{8}", value) for part in stored.values() for value in part.values())
+    assert all(re.fullmatch(r"[0-9a-f]{8}(\+secret)?", value) for part in stored.values() for value in part.values())
     assert not changes(stored, found)
 
 
