@@ -10,9 +10,21 @@ from pytest_pveha.inventory import Site as Inventory
 from pytest_pveha.inventory.rooms import third_room
 from pytest_pveha.targets import corosync_links, feeds, names_switches, only_ring_switch, switches
 
+WORDS = (
+    "backup", "ceph", "even", "feeds", "guests", "links", "live_restore", "losses", "mains", "manual_failover", "nodes",
+    "pbs", "proxmox", "quorum_device", "replication", "restore", "rooms", "second_link", "storages", "switch_hand",
+    "switches", "tiebreaker", "tiebreaker_node",
+)  # fmt: skip
+"""The arguments of the marker ``needs``."""
+
 
 def not_applicable(item: pytest.Item, inventory: Inventory) -> str | None:
-    """Return why the test does not apply to the inventory's site; None if it does."""
+    """Return why the test does not apply to the inventory's site; None if it does.
+
+    Raises:
+        pytest.UsageError: a marker ``needs`` has an unknown argument.
+    """
+    _refuse_unknown(item)
     if not inventory.model.cluster.proxmox and not any(
         mark.kwargs.get("proxmox") is False for mark in item.iter_markers("needs")
     ):
@@ -23,6 +35,18 @@ def not_applicable(item: pytest.Item, inventory: Inventory) -> str | None:
     if "ceph" in getattr(item, "fixturenames", ()) and inventory.model.ceph is None:
         return "the inventory has no ceph block"
     return None
+
+
+def _refuse_unknown(item: pytest.Item) -> None:
+    for marker in item.iter_markers("needs"):
+        if marker.args:
+            raise pytest.UsageError(
+                f"{item.nodeid}: the mark needs has {marker.args[0]!r} without a name; write it like needs(ceph=True)"
+            )
+        if unknown := [word for word in marker.kwargs if word not in WORDS]:
+            raise pytest.UsageError(
+                f"{item.nodeid}: the mark needs has no {', '.join(unknown)}; it knows {', '.join(WORDS)}"
+            )
 
 
 def unprovable(item: pytest.Item, inventory: Inventory) -> str | None:

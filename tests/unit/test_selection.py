@@ -22,7 +22,7 @@ def inventory(nodes: int, algorithm: str | None) -> Site:
 
 def item(**needs: Any) -> pytest.Item:
     """A test that needs this."""
-    return cast("pytest.Item", SimpleNamespace(iter_markers=lambda _: [SimpleNamespace(kwargs=needs)]))
+    return cast("pytest.Item", SimpleNamespace(iter_markers=lambda _: [SimpleNamespace(args=(), kwargs=needs)]))
 
 
 @pytest.mark.parametrize(
