@@ -30,7 +30,7 @@ from pytest_pveha.preflight.other_runs import ask_others
 from pytest_pveha.preflight.rights import ask_rights
 from pytest_pveha.readiness.checks import run_checks
 from pytest_pveha.readiness.organisation import date_of
-from pytest_pveha.report.plan import interrupts, plan_lines
+from pytest_pveha.report.plan import plan_lines
 from pytest_pveha.report.words import length
 from pytest_pveha.run_folder import signing_key
 from pytest_pveha.scenario.backup_jobs import due, moment
@@ -52,6 +52,7 @@ from pytest_pveha.scenario.planning import (
 )
 from pytest_pveha.scenario.read_only import visited
 from pytest_pveha.scenario.run_plan import Plan
+from pytest_pveha.scenario.stop_requests import WINDOW_END
 from pytest_pveha.suite_test import SuiteTest
 from pytest_pveha.targets import switches
 from pytest_pveha.whole_files import rewrite
@@ -233,7 +234,7 @@ def fencing_mails(document: Document, played: Iterable[SuiteTest]) -> Iterator[s
     count = 0
     for test in played:
         row = rows[test.id]
-        if kinds & {*row["breaks"]} and interrupts(row):
+        if kinds & {*row["breaks"]}:
             hosting = sum(any(guest["ha"] for guest in document["down"][target["name"]]) for target in row["targets"])
             one_of = str(row["role"]).startswith(("other-", "crm-master", "fullest")) and "+" not in str(row["role"])
             count += min(hosting, max(1, test.losses)) if one_of else hosting
@@ -328,10 +329,12 @@ class Preview:
         if consent is None or self._inventory.simulated:
             return
         window = (consent.not_after - max(consent.not_before, LiveClock().utc())).total_seconds()
-        if 0 < window < seconds:
+        usable = max(0.0, window - WINDOW_END)
+        if window > 0 and usable < seconds:
+            remedy = f'--pveha-within "{usable // 60:.0f} min" distributes them over several runs'
             yield (
-                f"the window has {length(window)}, so the last tests will be refused; "
-                f'--pveha-within "{window // 60:.0f} min" distributes them over several runs'
+                f"the window has {length(window)}, of which the last {length(WINDOW_END)} are kept for healing, so the "
+                f"last tests will be refused; {remedy if usable >= 60 else 'ask for a longer window'}"
             )
 
     def _missing_approval(self, document: Document) -> str | None:

@@ -24,6 +24,7 @@ class BondMemberLoss(Fault):
 
     kind = "bond-member-loss"
     family = "network"
+    spares_guests = True
     danger = Danger.NETWORK
     undo = "on the node: ip link set dev MEMBER up"
     takes = 180.0

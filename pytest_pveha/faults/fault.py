@@ -227,6 +227,9 @@ class Fault(ABC):
     may_reset: ClassVar[bool] = False
     """Whether the victim's own watchdog may reset it. Its BMC's log may show that, too."""
 
+    spares_guests: ClassVar[bool] = False
+    """Whether all guests are meant to run on, whatever its arguments. Otherwise a plan lists those of its target."""
+
     hits: ClassVar[str] = "node"
     """The field that names what it hits: ``node``, ``nodes``, a guest (``sid``), a ``storage`` or a ``switch``; empty
     for the whole site."""

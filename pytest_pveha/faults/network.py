@@ -298,6 +298,7 @@ class LinkLoss(Fault):
 
     kind = "link-loss"
     family = "network"
+    spares_guests = True
     danger = Danger.NETWORK
     undo = Partition.undo
     takes = 160.0
@@ -385,6 +386,7 @@ class QdeviceLoss(Fault):
 
     kind = "qdevice-loss"
     family = "network"
+    spares_guests = True
     danger = Danger.NETWORK
     undo = Partition.undo
     takes = 210.0

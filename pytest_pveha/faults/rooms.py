@@ -384,6 +384,7 @@ class SwitchLoss(Fault):
 
     kind = "switch-loss"
     family = "network"
+    spares_guests = True
     danger = Danger.NETWORK
     undo = Partition.undo
     takes = 180.0

@@ -35,6 +35,7 @@ class SwitchPulled(Fault):
 
     kind = "switch-pulled"
     family = "network"
+    spares_guests = True
     danger = Danger.NETWORK
     undo = (
         "an operator gives the switch its power and every cable again, and any other that was mistaken for it; no "

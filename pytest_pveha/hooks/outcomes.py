@@ -9,12 +9,12 @@ import pytest
 
 from pytest_pveha.ask_operator import Prompt
 from pytest_pveha.errors import PreflightRefused, PvehaError
-from pytest_pveha.history import plain
 from pytest_pveha.hooks.interruptions import Interruptions
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.selected_tests import SelectedTests
 from pytest_pveha.open_run import OPEN_RUN
 from pytest_pveha.order import restore_unproven, safer_failure
+from pytest_pveha.plan import seconds_of
 from pytest_pveha.report.junit import message, properties
 from pytest_pveha.report.words import role
 from pytest_pveha.scenario.ending import Ending, class_name, finish
@@ -97,7 +97,7 @@ class Outcomes:
         self.begun.add(test.id)
         part = role(test.id)
         happened = test.event in run.events and run.events[test.event].begun
-        takes = 0.0 if happened else run.asked.history.seconds.get(plain(test.event or test.id), expected)
+        takes = 0.0 if happened else seconds_of(test, run.asked.history.seconds)
         self._progress.begin(
             run.clock.now().mono / 1e9,
             takes,

@@ -16,9 +16,6 @@ REASONS = 8
 NAMED = 5
 """How many targets or guests a line of the page names."""
 
-NO_GUESTS = frozenset({"restore", "storage"})
-"""Families of faults that take no guest down."""
-
 Refusals = Mapping[str, Sequence[str]]
 Row = Mapping[str, Any]
 
@@ -134,16 +131,10 @@ def _where(test: Row) -> str:
     return str(test["targets"][0]["name"] if len(test["targets"]) == 1 else test["role"] or "the cluster")
 
 
-def interrupts(test: Row) -> bool:
-    """Return whether the test is meant to take guests down, by its faults and by the words of its ``blast``."""
-    harmless = test["blast"].startswith("nothing") or test["blast"].endswith("for some seconds")
-    return not harmless and not (test["families"] and set(test["families"]) <= NO_GUESTS)
-
-
 def _harm(document: Row, tests: Sequence[Row]) -> str:
-    """Return what these tests hit in their own words, and which guests are there."""
+    """Return what these tests hit in their own words, and which guests their faults can take down."""
     blast = str(tests[0]["blast"])
-    if not interrupts(tests[0]):
+    if tests[0].get("spares_guests", tests[0]["families"] == ["restore"]):  # earlier plans lack the key
         return blast or "no guest"
     guests = {target["name"]: _down(document, test, target["name"]) for test in tests for target in test["targets"]}
     names = [str(guest["id"]) for rows in guests.values() for guest in rows]
@@ -151,7 +142,7 @@ def _harm(document: Row, tests: Sequence[Row]) -> str:
         there = f"up to {max(map(len, guests.values()))} per node"
     else:
         there = ", ".join(names) if 0 < len(names) <= NAMED else f"{len(names) or 'no'} guests"
-    return f"{blast or 'guests'} ({there})"
+    return f"{blast or 'guests'} (at risk: {there})"
 
 
 def _down(document: Row, test: Row, name: str) -> Sequence[Row]:

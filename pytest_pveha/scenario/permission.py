@@ -9,6 +9,7 @@ from pytest_pveha.inventory import Site as Inventory
 from pytest_pveha.inventory import consent_refusal
 from pytest_pveha.observe.snapshot import Snapshot
 from pytest_pveha.scenario.destructive_marker import Declared
+from pytest_pveha.scenario.stop_requests import WINDOW_END, time_for_tests
 
 UNSAID = (
     "consent: the test does not say what it breaks, so nobody can have agreed to it; "
@@ -40,14 +41,11 @@ class Permission:
 
     @property
     def left(self) -> float | None:
-        """The seconds until the consent ends; None on a simulated site, which needs none."""
-        consent = self._inventory.model.consent
-        if consent is None or self._inventory.simulated:
-            return None
-        return (consent.not_after - LiveClock().utc()).total_seconds()
+        """The seconds until the run must stop for the consent's end; None on a simulated site, which needs none."""
+        return time_for_tests(self._inventory)
 
     def refuse_late(self, takes: float) -> None:
-        """Return only if a test that takes so many seconds, with its heal, ends within the consent's window.
+        """Return only if a test that takes so many seconds, with its heal, ends before the run must stop.
 
         Raises:
             PreflightRefused: it would not.
@@ -55,8 +53,9 @@ class Permission:
         left = self.left
         if left is not None and takes > left:
             raise PreflightRefused(
-                f"it takes about {takes / 60:.0f} min until all is healed, and the consent ends in {left / 60:.0f} "
-                "min; run it in the next window"
+                f"it takes about {takes / 60:.0f} min until all is healed, and the consent ends in "
+                f"{(left + WINDOW_END) / 60:.0f} min, of which the last {WINDOW_END / 60:.0f} are kept for healing; "
+                "run it in the next window"
             )
 
     def allow(self, fault: Fault, target: str) -> None:

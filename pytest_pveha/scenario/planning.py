@@ -34,6 +34,9 @@ once, under ``down``: 32 nodes with 1,000 guests took 148 MB otherwise."""
 GUEST_FAMILIES = frozenset({"guest", "restore"})
 """Kinds of fault that reach one guest and not its node."""
 
+SPARING_FAMILIES = frozenset({"restore", "storage"})
+"""Families of faults that take no guest down."""
+
 PROVEN_OF = {"sid": "guests", "storage": "storages", "switch": "switches"}
 """The field that names a fault's target → the kind of target in the coverage map. The default is nodes."""
 
@@ -209,6 +212,7 @@ def _tests(inventory: Inventory, scene: Scene, subjects: Sequence[Subject]) -> I
             "destructive": declared is not None,
             "blast": said.blast,
             "breaks": list(said.breaks),
+            "spares_guests": _spares_guests(said),
             "may": list(said.may),
             "families": list(said.families),
             "expected_seconds": said.expected,
@@ -218,6 +222,13 @@ def _tests(inventory: Inventory, scene: Scene, subjects: Sequence[Subject]) -> I
             "event": subject.event,
             "risk": subject.risk,
         }
+
+
+def _spares_guests(declared: Declared) -> bool:
+    """Return whether the test names its faults, and none of them can take a guest down."""
+    known = by_kind()
+    faults = [known[kind] for kind in declared.breaks]
+    return bool(faults) and all(fault.spares_guests or fault.family in SPARING_FAMILIES for fault in faults)
 
 
 def _takes_down(declared: Declared) -> bool:

@@ -347,9 +347,17 @@ class Run:
             SiteBusy, SiteDirty: another controller has the cluster, or left something on its nodes.
             PreflightRefused: a readiness check failed, an earlier fault wasn't healed, or the window is too short.
         """
-        assert self._hold is not None
         self._permission.refuse_test()
-        self._permission.refuse_late(takes)
+        try:
+            self._refuse_now(takes)
+        except PvehaError as error:
+            with contextlib.suppress(Unrecorded):  # the run ends for it
+                self.journal.write("note", {"text": f"left to a later run: {error}", "postponed": True})
+            raise
+
+    def _refuse_now(self, takes: float) -> None:
+        """Check what doesn't depend on the test's faults: the state of the run and of the site, and the time."""
+        assert self._hold is not None
         self._hold.take()
         if self._over:
             raise PreflightRefused(f"the campaign has ended before this test: {self._over}")
@@ -357,6 +365,7 @@ class Run:
             raise StopAsked(f"stopped: {why}; nothing more is broken")
         if self.dirty:
             raise PreflightRefused("an earlier test left the site dirty; type `pveha heal` first")
+        self._permission.refuse_late(takes)
         wait_for_backups(self.observer, takes, self._permission.left, self.stop_asked)
         self._takes = takes
         first = self._as_before is None
@@ -370,6 +379,7 @@ class Run:
             running = {sid: place.partition("@")[2] for sid, place in places if place.startswith("running@")}
             self._as_before = AsBefore(self.observer, running)
             self._addresses = Addresses(self.observer, running)
+        self._permission.refuse_late(takes)  # the gate may have taken minutes
 
     def _look_again(self) -> None:
         """If others have moved anything since the run began, the site counts as found as it is now."""

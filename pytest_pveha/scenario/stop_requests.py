@@ -19,6 +19,14 @@ WINDOW_END = 300.0
 """Seconds before the consent's window closes at which the run heals what is broken, and ends."""
 
 
+def time_for_tests(inventory: Inventory) -> float | None:
+    """Return the seconds that the consent's window still has for tests; None if the site needs or has no consent."""
+    consent = inventory.model.consent
+    if consent is None or inventory.simulated:
+        return None
+    return (consent.not_after - LiveClock().utc()).total_seconds() - WINDOW_END
+
+
 class StopRequests:
     """Looks for ``pveha stop``, typed on this machine or on another controller, and at the consent's window."""
 
@@ -38,10 +46,8 @@ class StopRequests:
         return self._window_ends() or self._asked_on_a_node()
 
     def _window_ends(self) -> str | None:
-        consent = self._inventory.model.consent
-        if consent is None or self._inventory.simulated:
-            return None
-        if (consent.not_after - LiveClock().utc()).total_seconds() >= WINDOW_END:
+        consent, left = self._inventory.model.consent, time_for_tests(self._inventory)
+        if consent is None or left is None or left >= 0:
             return None
         return f"the consent's window closes at {consent.not_after.isoformat()}"
 

@@ -81,7 +81,9 @@ def test_a_test_must_end_within_the_consents_window() -> None:
     consent = SimpleNamespace(not_after=LiveClock().utc() + timedelta(minutes=20))
     inventory = SimpleNamespace(simulated=False, model=SimpleNamespace(consent=consent))
     asked = Permission(cast("Inventory", inventory), FOUND)
-    asked.refuse_late(15 * 60)
+    asked.refuse_late(14 * 60)
+    with pytest.raises(PreflightRefused):  # the run would stop in the middle of it
+        asked.refuse_late(20 * 60 - WINDOW_END + 5)
     with pytest.raises(PreflightRefused, match="about 25 min until all is healed, and the consent ends in 20 min"):
         asked.refuse_late(25 * 60)
 

@@ -16,6 +16,7 @@ from inventory_texts import CONSENT, REAL, SIMULATED
 from pytest_pveha.errors import UsageError
 from pytest_pveha.inventory import Site, load, node_digest
 from pytest_pveha.inventory.rooms import third_room
+from pytest_pveha.report.plan import plan_lines
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.planning import (
     Document,
@@ -319,3 +320,22 @@ def test_each_node_is_hit_before_one_is_hit_again() -> None:
     assert cast("other-4", names, "n1", busy) is None
     assert cast_side("others-2", names, "n1", busy, hits=chosen.hits("loss", [])) == ("n2", "n3")
     assert cast_side("crm-master+1", names, "n1", busy) == ("n1", "n2")
+
+
+@pytest.mark.parametrize(
+    ("blast", "breaks", "listed"),
+    [
+        ("nothing much", ("power-cut",), True),
+        ("one node, for some seconds", ("link-loss", "kernel-crash"), True),
+        ("nothing", (), True),
+        ("one link", ("link-loss",), False),
+        ("one disk", ("osd-killed",), False),
+    ],
+)
+def test_the_faults_decide_whether_guests_are_listed(
+    tmp_path: Path, blast: str, breaks: tuple[str, ...], listed: bool
+) -> None:
+    """The words of ``blast`` don't."""
+    subject = Subject("t.py::test_it[pve2]", "It holds.", Declared(blast, 60.0, breaks), node="pve2")
+    document = plan(site_of(tmp_path, REAL), scene(Resident("vm:101", "db", "pve2", ha=True)), "all", [subject])
+    assert ("vm:101" in "\n".join(plan_lines(document, None, ""))) is listed
