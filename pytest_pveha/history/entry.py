@@ -17,6 +17,7 @@ from pytest_pveha.record.journal import Line
 
 _STEP = re.compile(r"(?:-|(?<=\[))step-\d+(?=\]$)")
 _LOOKS_ONLY = re.compile(r"(^|/)suites/readiness/")
+_STOPS = ("StopAsked", "Interrupted", "KeyboardInterrupt", "Unrecorded")
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +39,7 @@ class Past:
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """The summary of a sealed run folder."""
+    """The summary of a run folder."""
 
     folder: str
     """The name of the folder, which begins with the run's start."""
@@ -62,6 +63,10 @@ class Entry:
     """What the run measured."""
     software: Mapping[str, str] = field(default_factory=dict)
     """What the nodes run: part → version, with the nodes if they differ (``software_of``)."""
+    tried: tuple[str, ...] = ()
+    """The tests that had their turn, whatever their verdict."""
+    sealed: bool = True
+    """False for a killed run, which has only its journal."""
 
     @property
     def is_accepted(self) -> bool:
@@ -83,6 +88,8 @@ class Entry:
             "accepted": list(self.accepted),
             "samples": [sample.to_json() for sample in self.samples],
             "software": dict(self.software),
+            "tried": list(self.tried),
+            "sealed": self.sealed,
         }
 
     @classmethod
@@ -110,6 +117,8 @@ class Entry:
             accepted=tuple(content["accepted"]),
             samples=tuple(Sample(*row) for row in content["samples"]),
             software=content["software"],
+            tried=tuple(content["tried"]),
+            sealed=content["sealed"],
         )
 
 
@@ -130,7 +139,7 @@ def entry(folder: str, lines: list[Line], verdict: Mapping[str, Any]) -> Entry:
     Args:
         folder: the name of its folder.
         lines: its journal.
-        verdict: its sealed verdict.json.
+        verdict: its verdict.json.
     """
     facts = gather(lines)
     opened = {} if facts.open is None else facts.open.data
@@ -150,7 +159,16 @@ def entry(folder: str, lines: list[Line], verdict: Mapping[str, Any]) -> Entry:
         accepted=tuple(plain(test.id) for test in tests if test.verdict == "accepted"),
         samples=tuple(samples(facts, lines, dicts(verdict.get("tests")))),
         software=software_of(opened),
+        tried=_tried(lines),
     )
+
+
+def _tried(lines: list[Line]) -> tuple[str, ...]:
+    """Return the tests that ended, unless the run's end or the state of the whole site kept them from their turn."""
+    closes = [line for line in lines if line.kind == "test.close"]
+    waiting = {line.test for line in lines if line.kind == "note" and line.data.get("postponed") is True}
+    waiting |= {line.test for line in closes if line.data.get("error") in _STOPS}
+    return tuple(dict.fromkeys(plain(line.test) for line in closes if line.test and line.test not in waiting))
 
 
 def _past(facts: Facts, verdict: Mapping[str, Any], tests: Iterable[_Judged]) -> Past:

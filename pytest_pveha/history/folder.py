@@ -1,4 +1,4 @@
-"""Reads a sealed run folder, and tells whether it has changed since."""
+"""Reads a run folder, and tells whether it has changed since."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import hashlib
 import json
 import os
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 from pytest_pveha.errors import EvidenceError
@@ -15,7 +16,7 @@ from pytest_pveha.history.entry import Entry, entry
 from pytest_pveha.judge.own_measures import lacking
 from pytest_pveha.judge.records import mapping
 from pytest_pveha.judge.verdict import dump, judge
-from pytest_pveha.record.journal import Line, read
+from pytest_pveha.record.journal import Line, being_written, read
 
 
 def stamp(folder: Path) -> str:
@@ -73,3 +74,24 @@ def read_folder(folder: Path) -> Entry:
     except (OSError, ValueError, RecursionError) as error:
         raise EvidenceError(f"cannot be read ({error})") from None
     return entry(folder.name, journals[0], verdict)
+
+
+def read_killed(folder: Path) -> Entry | None:
+    """Return the summary of a run that was killed before its seal, up to the last test that it finished.
+
+    The journal's chain is verified, and today's rules judge it. None for any other folder.
+    """
+    journal = folder / "journal.jsonl"
+    if any(os.path.lexists(folder / name) for name in (MANIFEST, SIGNATURE)):
+        return None
+    if not is_plain_file(journal) or being_written(journal):
+        return None
+    try:
+        lines = read(journal, tolerant_tail=True)
+    except EvidenceError:
+        return None
+    ends = [number for number, line in enumerate(lines, 1) if line.kind == "test.close"]
+    if not ends or any(line.kind == "run.close" for line in lines):
+        return None
+    finished = lines[: ends[-1]]  # `pveha heal` may have added lines days later
+    return replace(entry(folder.name, finished, judge(finished).to_json()), sealed=False)

@@ -28,7 +28,11 @@ class History:
     uncounted: tuple[tuple[str, str], ...] = ()
     """Folders that don't count, each with the reason."""
     entries: tuple[Entry, ...] = ()
-    """Everything that is known of these runs, oldest first."""
+    """Everything that is known of the sealed runs, oldest first."""
+    killed: tuple[Entry, ...] = ()
+    """The same of killed runs. Their finished tests count, but they have no verdict or report."""
+    tried: Mapping[str, str] = field(default_factory=dict)
+    """Test → the end of the last run in which it had its turn (UTC)."""
 
     @property
     def ended(self) -> float:
@@ -62,7 +66,8 @@ def history(reports: Path, site: str, cluster: str, *, simulated: bool, tell: Te
     newest: dict[object, Proof] = {}
     seconds: dict[str, float] = {}
     accepted: dict[str, str] = {}
-    for entry in known.entries:
+    tried: dict[str, str] = {}
+    for entry in sorted((*known.entries, *known.killed), key=lambda entry: entry.folder):
         if reason := _another(entry, site, cluster, simulated=simulated):
             uncounted.append((entry.folder, reason))
             continue
@@ -70,13 +75,16 @@ def history(reports: Path, site: str, cluster: str, *, simulated: bool, tell: Te
         newest.update({(proof.cell, proof.test): proof for proof in entry.proofs})
         seconds |= entry.seconds
         accepted |= dict.fromkeys(entry.accepted, entry.past.at)
+        tried |= dict.fromkeys(entry.tried, entry.past.at)
     return History(
         runs=tuple(entry.past for entry in entries),
         proofs=tuple(newest[cell] for cell in sorted(newest, key=str)),
         seconds=seconds,
         accepted=accepted,
         uncounted=tuple(sorted(uncounted)),
-        entries=tuple(entries),
+        entries=tuple(entry for entry in entries if entry.sealed),
+        killed=tuple(entry for entry in entries if not entry.sealed),
+        tried=tried,
     )
 
 

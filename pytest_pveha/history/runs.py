@@ -1,4 +1,4 @@
-"""All sealed runs of a site: from the store where the folder is unchanged, and from the folder where it isn't."""
+"""All runs of a site: from the store where the folder is unchanged, and from the folder where it isn't."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Final
 from pytest_pveha.errors import EvidenceError
 from pytest_pveha.evidence.manifest import RENDERED
 from pytest_pveha.history.entry import Entry
-from pytest_pveha.history.folder import read_folder, stamp
+from pytest_pveha.history.folder import read_folder, read_killed, stamp
 from pytest_pveha.history.store import Store
 
 _AT_ONCE: Final = 20
@@ -25,9 +25,11 @@ class Runs:
     """The runs of a site."""
 
     entries: tuple[Entry, ...] = ()
-    """Oldest first."""
+    """The sealed runs, oldest first."""
     uncounted: tuple[tuple[str, str], ...] = ()
     """Folders that changed since they were sealed, or never were, each with the reason."""
+    killed: tuple[Entry, ...] = ()
+    """Runs that were killed after they had finished a test, oldest first."""
 
 
 def read_runs(site: Path, tell: Tell = lambda done, of: None) -> Runs:
@@ -48,7 +50,7 @@ def read_runs(site: Path, tell: Tell = lambda done, of: None) -> Runs:
         tell(number, len(unknown))
         before = _stamp(folder)
         try:
-            entries[folder.name] = read_folder(folder)
+            entries[folder.name] = read_killed(folder) or read_folder(folder)
         except EvidenceError as error:
             uncounted.append((folder.name, str(error).removeprefix(f"{folder}/")))
             continue
@@ -59,7 +61,12 @@ def read_runs(site: Path, tell: Tell = lambda done, of: None) -> Runs:
             new.clear()
     if new:
         store.save(new)
-    return Runs(tuple(entries[name] for name in sorted(entries)), tuple(uncounted))
+    every = [entries[name] for name in sorted(entries)]
+    return Runs(
+        tuple(entry for entry in every if entry.sealed),
+        tuple(uncounted),
+        tuple(entry for entry in every if not entry.sealed),
+    )
 
 
 def remember(folder: Path) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Generator, Set
 from functools import cached_property
 from itertools import pairwise
+from math import ceil
 from pathlib import Path
 
 import pytest
@@ -20,7 +21,7 @@ from pytest_pveha.judge.requirements import COVERED
 from pytest_pveha.order import in_order, nights
 from pytest_pveha.plan import only_plans, seconds_of, to_prove, unconsented
 from pytest_pveha.random_tests import Draw, step_of
-from pytest_pveha.report.words import ONLY_LOOKS, TOO_LONG
+from pytest_pveha.report.words import ONLY_LOOKS, TOO_LONG, length
 from pytest_pveha.run_folder import reports
 from pytest_pveha.scenario.run_plan import Plan
 from pytest_pveha.suite_files import every_test, installed_id
@@ -169,7 +170,8 @@ class SelectedTests:
         only_listed = self._config.option.collectonly and not only_plans(self._config)
         places = {test.item for test in tests}
         if within := self._config.getoption("--pveha-within"):
-            first, *later = nights(tests, self._history.accepted, self._seconds, _time(within)) or [[]]
+            fitting = self._fitting(tests, within)
+            first, *later = nights(fitting, self._history.tried, self._seconds, _time(within)) or [[]]
             for number, night in enumerate(later, start=2):
                 self._later += [test.row(f"{TOO_LONG}{within}; planned for run {number}") for test in night]
         else:
@@ -177,6 +179,19 @@ class SelectedTests:
         ordered = iter(first)
         mixed = [next(ordered, None) if item in places else item for item in items]
         items[:] = [entry.item if isinstance(entry, SuiteTest) else entry for entry in mixed if entry is not None]
+
+    def _fitting(self, tests: list[SuiteTest], within: str) -> list[SuiteTest]:
+        """Return the tests that fit into a run of that length, and tell of the others."""
+        limit = _time(within)
+        too_long = {test: seconds for test in tests if (seconds := self._seconds(test)) > limit}
+        for test, seconds in too_long.items():
+            self._later.append(test.row(f"it takes about {length(seconds)}, and --pveha-within allows {within}"))
+        if too_long:
+            self._progress.line(
+                f"tests that take longer than {within} are left out of every run: {len(too_long)}; "
+                f'--pveha-within "{ceil(max(too_long.values()) / 60)} min" would include them'
+            )
+        return [test for test in tests if test not in too_long]
 
     def _seconds(self, test: SuiteTest) -> float:
         return seconds_of(test, self._history.seconds)

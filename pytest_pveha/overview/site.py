@@ -118,7 +118,8 @@ def standing(reports: Path, declared: Declared) -> Standing:
     runs = [_Folder(reports / declared.site / entry.folder, entry.past) for entry in known.entries]
     if not runs:
         return Standing(declared, uncounted=len(known.uncounted))
-    newest, by_id = runs[-1], {folder.past.run: folder for folder in runs}
+    killed = [_Folder(reports / declared.site / entry.folder, entry.past) for entry in known.killed]
+    newest, by_id = runs[-1], {folder.past.run: folder for folder in (*killed, *runs)}
     proofs = _proofs(newest, by_id)
     first_proof = min((folder.began for folder in proofs.values()), default=newest.began)
     tested: list[_Folder] = []

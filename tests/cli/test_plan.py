@@ -64,14 +64,21 @@ def test_one_page_says_who_is_down_for_how_long(shell: Shell) -> None:
     assert len(done.lines) <= 60
     assert "the loss of one node: HA guests may be down for their RTO (5 min to 8 min)" in done.lines
     last = done.lines.index("the loss of quorum: all guests may be down for up to 20 min")
-    assert done.lines[last + 1].endswith("partition on the cluster (2 times): all nodes and guests (7 guests)")
+    assert done.lines[last + 1].endswith("partition on the cluster (2 times): all nodes and guests (at risk: 7 guests)")
     assert done.lines[last + 2] == ""
     idle = next(place for place, line in enumerate(done.lines) if "fullest: not applicable as the site is now" in line)
     assert done.lines[idle].split()[0] == done.lines[idle + 1].split()[0]
     total, estimate = re.findall(r"about (.+?) (?:in all|for \d+ tests)", done.out)
     assert total == estimate
-    # 12 tests lose one node, and two may reset all three
-    assert "expect up to 36 fencing e-mails: Proxmox VE sends two for each node that HA fences" in done.lines
+    # 16 tests can lose one node, and four can reset all three
+    assert "expect up to 56 fencing e-mails: Proxmox VE sends two for each node that HA fences" in done.lines
+
+
+def test_a_test_that_takes_longer_than_a_run_may_is_left_out(project: Shell) -> None:
+    """A power loss takes 20 minutes. The plan says which limit would include it."""
+    done = project.pveha("plan", "--no-connect", SIMULATED, "--", "--pveha-within", "5 min")
+    assert "NOTHING would be broken" in done.lines
+    assert '--pveha-within "20 min"' in done.out
 
 
 def test_it_is_the_selection_of_the_run(project: Shell) -> None:
@@ -161,7 +168,8 @@ def test_every_reason_is_told_before_the_window_opens(realish: Realish, project:
     done = project.pveha("plan", "--no-connect", write(described, project.place / "real.yml"))
     for reason in ("not_before: the window opens", "faults: power", "targets: pve2 is not granted"):
         assert f"consent.{reason}" in done.out
-    assert "the window has 10 min, so the last tests will be refused" in done.out
+    assert "the window has 10 min, " in done.out
+    assert '--pveha-within "5 min"' in done.out
 
 
 def test_another_cluster_is_not_planned_for(realish: Realish, project: Shell) -> None:

@@ -1,0 +1,35 @@
+"""Which tests a run takes: by ``--pveha-within``, and by the words of ``needs``."""
+
+from __future__ import annotations
+
+import pytest
+from plugin_kit import Bench
+
+TWO = '''
+@pytest.mark.destructive(expected="10 min", breaks="guest-killed")
+def test_never_proven(run):
+    """It can't be accepted on this site."""
+    pytest.skip("not proven: the site has no such guest")
+
+@pytest.mark.destructive(expected="10 min", breaks="guest-killed")
+def test_waiting(run):
+    """It waits for its turn."""
+    run.confirm("all is well", True)
+'''
+
+
+def test_a_test_that_is_never_accepted_does_not_keep_the_others_waiting(bench: Bench) -> None:
+    """Each fills a night."""
+    bench.suite(TWO)
+    for name in ("test_never_proven", "test_waiting"):
+        tests = bench.armed("--pveha-within", "10 min").verdict["tests"]
+        assert [test["id"].rpartition("::")[2] for test in tests] == ["gate", name]
+
+
+@pytest.mark.parametrize(("words", "told"), [("cpeh=True", "has no cpeh"), ('"ceph"', "'ceph' without a name")])
+def test_an_unknown_need_is_refused(bench: Bench, words: str, told: str) -> None:
+    """Otherwise the test would run on a site that it isn't meant for."""
+    bench.suite(f"@pytest.mark.needs({words})\ndef test_it(run):\n    pass\n")
+    result = bench.armed("--collect-only")
+    assert result.code == pytest.ExitCode.USAGE_ERROR, result.text
+    assert told in result.text
