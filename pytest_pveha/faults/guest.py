@@ -324,8 +324,8 @@ def _ask_to_run(observer: Observer, sid: str) -> None:
         wanted = None if running else "stopped"  # HA believes that it runs: stop it first, then start it
     if wanted is not None:
         was = {"disabled": "was in error", "started": "was stopped", "stopped": "had no process"}[wanted]
-        note_repair(observer, f"{sid} {was}, so HA was asked to have it {wanted}")
         request(observer, sid, wanted)
+        note_repair(observer, f"{sid} {was}, so HA was asked to have it {wanted}")
 
 
 def _waited(observer: Observer) -> float:

@@ -167,8 +167,8 @@ def switch_on(observer: Observer, node: Node) -> None:
     """Switch the node on at its BMC if that says off. Does nothing without a BMC."""
     clock = observer.site.clock
     if node.bmc is not None and not node.bmc.power_state(clock.deadline(BMC)).on:
-        note_repair(observer, f"{node.name} was off when it had mains again, so it was switched on by its BMC")
         node.bmc.set_power("on", clock.deadline(BMC))
+        note_repair(observer, f"{node.name} was off when it had mains again, so it was switched on by its BMC")
 
 
 def has_mains(observer: Observer, node: Node) -> Answer:

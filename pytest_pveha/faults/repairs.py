@@ -2,9 +2,52 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+
+from pytest_pveha.clock import SECOND
+from pytest_pveha.observe.cluster_tasks import first_failure
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.snapshot import Snapshot
 
 
 def note_repair(observer: Observer, text: str) -> None:
-    """Write what is about to be put right."""
+    """Write what was put right. Call it afterwards: reports list the text as done."""
     observer.write("note", {"text": text, "repaired": True})
+
+
+@dataclass(frozen=True, slots=True)
+class Repair:
+    """Something that the run asks the site for, and how a snapshot shows that it has happened."""
+
+    done: str
+    failed: str
+    shows: Callable[[Snapshot], bool]
+    sid: str = ""
+    """The guest whose failed tasks say why it didn't happen."""
+
+
+class Repairs:
+    """The repairs that were asked for, and haven't been seen yet."""
+
+    def __init__(self, observer: Observer) -> None:
+        self._observer = observer
+        self._open: dict[str, tuple[Repair, float]] = {}
+        """By the words for its failure, with when it was first asked for (epoch s)."""
+
+    def ask(self, repair: Repair) -> None:
+        """Remember the repair. Asking for it again changes nothing."""
+        self._open.setdefault(repair.failed, (repair, self._observer.site.clock.now().utc / SECOND))
+
+    def look(self, now: Snapshot) -> None:
+        """Write the repairs that this snapshot shows."""
+        for repair, _ in list(self._open.values()):
+            if repair.shows(now):
+                del self._open[repair.failed]
+                note_repair(self._observer, repair.done)
+
+    def failures(self) -> Iterator[str]:
+        """Yield each repair that wasn't seen, with its cause if a task names one."""
+        for repair, since in self._open.values():
+            cause = first_failure(self._observer, repair.sid, since) if repair.sid else ""
+            yield f"{repair.failed} ({cause})" if cause else repair.failed

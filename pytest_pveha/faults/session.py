@@ -264,7 +264,7 @@ def heal(fault: Fault, name: str, observer: Observer, keeping: Keeping) -> list[
     clock = observer.site.clock
     with clock.shielded(), observer.undeterred():
         observer.write("fault.heal", {"fault": name})
-        patience = clock.deadline(HEAL_PATIENCE)
+        patience, repeated = clock.deadline(HEAL_PATIENCE), False
         while True:
             last = ""
             try:
@@ -280,9 +280,10 @@ def heal(fault: Fault, name: str, observer: Observer, keeping: Keeping) -> list[
                 last = last or str(error)
                 if patience.expired() and observer.questions.over():
                     break
-                if fault.undone_at_once:
-                    note_repair(observer, f"the undo of {name} had no effect, so it was repeated")
+                repeated = True
                 continue
+            if repeated and fault.undone_at_once:
+                note_repair(observer, f"the undo of {name} had no effect, so it was repeated")
             observer.write("fault.healed", {"fault": name, "answer": "yes", "saw": met.saw})
             healed = clock.now().mono
             fired = keeping.disarm(name, _answering(observer))

@@ -190,8 +190,8 @@ def _let_go(observer: Observer, name: str) -> None:
     if not asked or now - asked[-1] < HELD_UP:
         return
     for sid in holding:
-        note_repair(observer, f"{sid} keeps {name} from going down, so HA is asked to stop it")
         request(observer, sid, "stopped")
+        note_repair(observer, f"{sid} keeps {name} from going down, so HA is asked to stop it")
 
 
 def _back(observer: Observer, name: str) -> Answer:

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from contextlib import suppress
 from dataclasses import replace
+from itertools import islice
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import CantTell, HealFailed, NotMet, NotThere, SiteError
 from pytest_pveha.faults.ha_requests import request
 from pytest_pveha.faults.maintenance import LRM
 from pytest_pveha.faults.process import RESTART
-from pytest_pveha.faults.repairs import note_repair
+from pytest_pveha.faults.repairs import Repair, Repairs, note_repair
 from pytest_pveha.handles import leftovers, system
 from pytest_pveha.observe import configuration
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
@@ -53,7 +54,7 @@ AT_BOOT = 300.0
 """Seconds that a node gets to start a guest by itself after its boot."""
 
 SHOWN = 3
-"""Changes of the configuration that a message names."""
+"""Changes of the configuration, and failed repairs, that a message names."""
 
 UNMANAGED = ("ignored", "disabled")
 """States in which HA does nothing with a service."""
@@ -78,7 +79,7 @@ def heal_site(observer: Observer, found: Snapshot, within: float) -> Met:
     clock = observer.site.clock
     asked: dict[str, tuple[int, int]] = {}
     requested = observer.requested
-    searched = _Search(observer, found)
+    searched, repairs = _Search(observer, found), Repairs(observer)
 
     def ask(observer: Observer) -> Answer:
         left = found
@@ -93,6 +94,7 @@ def heal_site(observer: Observer, found: Snapshot, within: float) -> Met:
                 rows = differences(left, now, requested)
         except SiteError as error:
             return cant_tell(str(error))
+        repairs.look(now)
         if not rows and found.settings:
             cluster = of_the_cluster(observer)
             meant = settings_as_left(observer, found, cluster)
@@ -103,8 +105,8 @@ def heal_site(observer: Observer, found: Snapshot, within: float) -> Met:
         if not rows:
             return yes("as found")
         if now.quorate and all(state == "online" for state in now.nodes.values()):
-            _request(observer, left, now, asked)
-            _free_lrms(observer, found, now, asked)
+            _request(observer, left, now, asked, repairs)
+            _free_lrms(observer, found, now, asked, repairs)
         return no("; ".join(rows))
 
     with clock.shielded(), observer.undeterred():
@@ -121,8 +123,10 @@ def heal_site(observer: Observer, found: Snapshot, within: float) -> Met:
             why = str(error).replace(f"{AS_FOUND}: not within", "it didn't return to its earlier state within")
             if apart := divided(observer):
                 why = f"{apart}, so {why}"
+            why += _reconfigured(observer, found)
+            why += "".join(f"; {failure}" for failure in islice(repairs.failures(), SHOWN))
             raise HealFailed(
-                f"the site is DIRTY: {why}{_reconfigured(observer, found)}. Repair it by hand, then type `pveha heal`. "
+                f"the site is DIRTY: {why}. Repair it by hand, then type `pveha heal`. "
                 f"If it should stay as it is now, type `pveha heal --accept`."
             ) from error
 
@@ -158,7 +162,9 @@ def accepted(observer: Observer, found: Snapshot, within: float) -> tuple[Snapsh
     return meant, differences(found, meant, observer.requested)
 
 
-def _request(observer: Observer, found: Snapshot, now: Snapshot, asked: dict[str, tuple[int, int]]) -> None:
+def _request(
+    observer: Observer, found: Snapshot, now: Snapshot, asked: dict[str, tuple[int, int]], repairs: Repairs
+) -> None:
     """Move or start guests that aren't as found, each at most once a minute.
 
     Guests that didn't run are never started, but move home: HA takes stopped services off a lost node, too
@@ -185,19 +191,58 @@ def _request(observer: Observer, found: Snapshot, now: Snapshot, asked: dict[str
         if managed and service in ("started", at_rest) and is_node != node:
             move = site.cluster.relocate if moves == ALIVE else site.cluster.migrate
             asked[sid] = present, moves + 1
-            note_repair(observer, f"{sid} was on {is_node}, so it was moved to {node}")
+            repairs.ask(_moving(sid, is_node, node))
             move(sid, node, site.clock.deadline(READ))
         elif managed and service == "error" and found.services[sid].startswith("started@"):
             asked[sid] = present, moves  # disabled first, then started like any stopped service
-            note_repair(observer, f"{sid} was in error, so it was disabled")
+            repairs.ask(_disabling(sid))
             request(observer, sid, "disabled")
         elif status == "running" and is_status == "stopped" and (service == "stopped" if managed else is_node == node):
             since, _ = asked.setdefault(f"stopped {sid}", (present, 0))
             if not managed and present - since < AT_BOOT * SECOND and _may_start_itself(observer, sid, node):
                 continue
             asked[sid] = present, moves
-            note_repair(observer, f"{sid} was stopped on {is_node}, so it was started")
+            repairs.ask(_starting(sid, is_node))
             site.cluster.start(sid, is_node, site.clock.deadline(READ))
+
+
+def _moving(sid: str, source: str, home: str) -> Repair:
+    return Repair(
+        f"{sid} was on {source}, so it was moved to {home}",
+        f"{sid} could not be moved to {home}",
+        lambda now: now.services.get(sid) in (f"started@{home}", f"stopped@{home}") and _is_at_rest(now, sid),
+        sid,
+    )
+
+
+def _is_at_rest(now: Snapshot, sid: str) -> bool:
+    """Return whether the guest is as HA wants it. HA calls a service started before it tries to start it."""
+    return now.guests.get(sid) == now.services[sid].replace("started@", "running@")
+
+
+def _disabling(sid: str) -> Repair:
+    return Repair(
+        f"{sid} was in error, so it was disabled",
+        f"{sid} could not be disabled",
+        lambda now: not now.services.get(sid, "error@").startswith("error@"),
+    )
+
+
+def _starting(sid: str, node: str) -> Repair:
+    return Repair(
+        f"{sid} was stopped on {node}, so it was started",
+        f"{sid} could not be started",
+        lambda now: now.guests.get(sid, "").startswith("running@"),
+        sid,
+    )
+
+
+def _freeing(node: str) -> Repair:
+    return Repair(
+        f"the LRM of {node} is stuck in maintenance, so it is restarted",
+        f"restarting the LRM of {node} didn't end its maintenance",
+        lambda now: now.nodes.get(node) == "online" and node not in now.stuck,
+    )
 
 
 def _may_start_itself(observer: Observer, sid: str, node: str) -> bool:
@@ -212,7 +257,9 @@ def _may_start_itself(observer: Observer, sid: str, node: str) -> bool:
     return False
 
 
-def _free_lrms(observer: Observer, found: Snapshot, now: Snapshot, asked: dict[str, tuple[int, int]]) -> None:
+def _free_lrms(
+    observer: Observer, found: Snapshot, now: Snapshot, asked: dict[str, tuple[int, int]], repairs: Repairs
+) -> None:
     """Restart LRMs that are stuck in maintenance, once no service is moving.
 
     That touches no guest: HA freezes the node's services until the new LRM is there (pve-ha-manager 5.2, LRM.pm, work;
@@ -226,7 +273,7 @@ def _free_lrms(observer: Observer, found: Snapshot, now: Snapshot, asked: dict[s
         if last is not None and clock.now().mono - last <= AGAIN * SECOND:
             continue
         asked[f"LRM {node.name}"] = clock.now().mono, times + 1
-        note_repair(observer, f"the LRM of {node.name} is stuck in maintenance, so it is restarted")
+        repairs.ask(_freeing(node.name))
         node.units.restart(LRM, clock.deadline(RESTART))
 
 
@@ -239,6 +286,8 @@ class _Search:
         self._there = [name for name, state in found.nodes.items() if state != "offline"]
         self._clock = observer.site.clock
         self._last: int | None = None
+        self._removed: dict[str, list[str]] = {}
+        """Node → what it was last told to remove."""
 
     @property
     def is_due(self) -> bool:
@@ -252,9 +301,12 @@ class _Search:
         for node in self._observer.site.nodes:
             there = {setting: text for setting, text in ours.items() if is_ours_on(node.name, setting)}
             before = {item for setting in there for item in self._before.get(setting, "").split(BETWEEN)}
-            here = {item for text in there.values() for item in text.split(BETWEEN)} - {NOTHING, UNKNOWN}
-            for item in leftovers.in_order(frozenset(here - before)):
-                note_repair(self._observer, f"removed from {node.name}: {item}")
+            here = {item for text in there.values() for item in text.split(BETWEEN)}
+            for item in self._removed.pop(node.name, ()) if UNKNOWN not in here else ():
+                if item not in here:
+                    note_repair(self._observer, f"removed from {node.name}: {item}")
+            for item in leftovers.in_order(frozenset(here - before - {NOTHING, UNKNOWN})):
+                self._removed.setdefault(node.name, []).append(item)
                 with suppress(SiteError):
                     leftovers.remove(node, item, self._clock.deadline(READ))
         return ours

@@ -31,6 +31,9 @@ QUOTED = 200
 _ASKS = re.compile(r"(?:qm|vz)(?:shutdown|stop|reboot)|qmigrate|vzmigrate|stopall|vzdump")
 """Types of tasks that may ask a guest to shut down."""
 
+_COPIES = re.compile(r"vzdump|(?:qm|vz)(?:restore|clone)|(?:qm?|vz)migrate|qmmove|move_volume")
+_STARTS_OR_MOVES = r"(?:qm|vz)start|(?:qm?|vz)migrate"
+
 AT_ONCE = 1
 """Seconds within which a task fails that is refused, such as for a lock on its guest."""
 
@@ -98,18 +101,9 @@ class ClusterTasks:
         tasks = sorted((task for task, _ in self._tasks.values() if task.error), key=lambda task: task.began)
         first = {task.error: task for task in reversed(tasks) if not task.type.endswith(("proxy", "shell"))}
         return [
-            f"{f'{task.type} {task.id}'.strip()} on {task.node}: {self._why(task)[:QUOTED]}"
+            f"{f'{task.type} {task.id}'.strip()} on {task.node}: {_why(self._observer, task)}"
             for task in sorted(first.values(), key=lambda task: task.began)[:SHOWN]
         ]
-
-    def _why(self, task: RecentTask) -> str:
-        """Return the task's error. That of a migration is only ``migration aborted``, and its log has the cause."""
-        site = self._observer.site
-        if "migrat" in task.type:
-            with suppress(SiteError):
-                log = site.copies.log(task.upid, task.node, site.clock.deadline(READ))
-                return next((line for line in log if _TROUBLE.search(line)), task.error)
-        return task.error
 
     def _read(self) -> None:
         site, self._read_at = self._observer.site, self._now()
@@ -121,7 +115,36 @@ class ClusterTasks:
         return self._observer.site.clock.now().utc / SECOND
 
 
+def work_under_way(observer: Observer) -> str:
+    """Return the backups, restores and other copies that load the cluster now; empty if none is known."""
+    site = observer.site
+    with suppress(SiteError):
+        tasks = site.cluster.running_tasks(site.clock.deadline(READ)) if site.cluster.proxmox else ()
+        return ", ".join(f"the task {task.type} on {task.node}" for task in tasks if _COPIES.fullmatch(task.type))
+    return ""
+
+
+def first_failure(observer: Observer, sid: str, since: float) -> str:
+    """Return why the guest's first start or migration since then (epoch s) failed; empty if none is known to."""
+    site = observer.site
+    with suppress(SiteError):
+        for task in sorted(site.cluster.recent_tasks(since, site.clock.deadline(READ)), key=lambda task: task.began):
+            if task.error and task.id == sid.partition(":")[2] and re.fullmatch(_STARTS_OR_MOVES, task.type):
+                return _why(observer, task)
+    return ""
+
+
+def _why(observer: Observer, task: RecentTask) -> str:
+    """Return the task's error. That of a migration is only ``migration aborted``, and its log has the cause."""
+    site = observer.site
+    if "migrat" in task.type:
+        with suppress(SiteError):
+            log = site.copies.log(task.upid, task.node, site.clock.deadline(READ))
+            return next((line for line in log if _TROUBLE.search(line)), task.error)[:QUOTED]
+    return task.error[:QUOTED]
+
+
 def _was_refused(task: RecentTask) -> bool:
     """Return whether the task failed before it could stop or hold up a guest. Then it explains nothing."""
     at_once = bool(task.error) and task.took is not None and task.took <= AT_ONCE
-    return at_once and not re.fullmatch(r"(?:qm|vz)start|(?:qm?|vz)migrate", task.type)
+    return at_once and not re.fullmatch(_STARTS_OR_MOVES, task.type)

@@ -9,6 +9,7 @@ from typing import Any, cast
 import pytest
 
 from pytest_pveha.clock import SECOND, Deadline, Instant, LiveClock
+from pytest_pveha.faults.repairs import Repairs
 from pytest_pveha.faults.site_as_found import _request
 from pytest_pveha.handles.cluster import RunningTask
 from pytest_pveha.observe.observer import Observer
@@ -91,6 +92,13 @@ class Eyes:
         self.notes.append(data["text"])
 
 
+def request(eyes: Eyes, found: Snapshot, now: Snapshot, asked: dict[str, tuple[int, int]]) -> None:
+    """Ask for what differs. Nothing is written as repaired yet."""
+    observer = cast("Observer", eyes)
+    _request(observer, found, now, asked, Repairs(observer))
+    assert not any("so it was" in note for note in eyes.notes)
+
+
 @pytest.mark.parametrize(
     ("services", "guests", "asked"),
     [
@@ -113,7 +121,7 @@ def test_what_ran_is_asked_for_and_nothing_else(
     """A guest that ran runs again, HA or not, VM or container; one that did not run is never started, but goes home."""
     site = Site()
     now = replace(FOUND, services={**FOUND.services, **services}, guests={**FOUND.guests, **guests})
-    _request(cast("Observer", Eyes(site)), FOUND, now, {})
+    request(Eyes(site), FOUND, now, {})
     assert site.asked == asked
 
 
@@ -124,7 +132,7 @@ def test_what_other_people_stopped_stays_stopped() -> None:
     now = replace(found, **stopped, wanted={"vm:101": "stopped", "vm:106": "stopped"})
     for requested, asked in ((set[str](), []), ({"vm:101"}, ["start vm:101 pve1"])):
         site = Site()
-        _request(cast("Observer", Eyes(site, requested)), found, now, {})
+        request(Eyes(site, requested), found, now, {})
         assert site.asked == asked
 
 
@@ -134,7 +142,7 @@ def test_each_is_asked_for_at_most_once_a_minute() -> None:
     now = replace(FOUND, guests={**FOUND.guests, "ct:102": "stopped@pve1"})
     for second in range(0, 125, 5):
         site.mono = second * SECOND
-        _request(cast("Observer", Eyes(site)), FOUND, now, asked)
+        request(Eyes(site), FOUND, now, asked)
     assert site.asked == ["start ct:102 pve1"] * 2
 
 
@@ -144,7 +152,7 @@ def test_a_guest_that_cannot_move_alive_goes_home_all_the_same() -> None:
     away = replace(FOUND, services={"vm:101": "started@pve2"}, guests={**FOUND.guests, "vm:101": "running@pve2"})
     for second in range(0, 245, 5):
         site.mono = second * SECOND
-        _request(cast("Observer", Eyes(site)), FOUND, away, asked)
+        request(Eyes(site), FOUND, away, asked)
     assert site.asked == [f"{move} vm:101 pve1" for move in ("migrate", "migrate", "relocate", "migrate")]
 
 
@@ -155,7 +163,7 @@ def test_a_guest_that_had_to_be_started_first_is_moved_alive() -> None:
         site.mono = minute * 65 * SECOND
         guest = "running@pve2" if state == "started" else "stopped@pve2"
         now = replace(FOUND, services={"vm:101": f"{state}@pve2"}, guests={**FOUND.guests, "vm:101": guest})
-        _request(cast("Observer", Eyes(site)), FOUND, now, asked)
+        request(Eyes(site), FOUND, now, asked)
     assert site.asked == ["disabled vm:101", "start vm:101 pve2", "migrate vm:101 pve1"]
 
 
@@ -166,8 +174,8 @@ def test_a_node_that_has_booted_gets_time_to_start_its_guests(site: Site) -> Non
     """Else the run would claim a repair that the node makes itself."""
     now = replace(FOUND, guests={**FOUND.guests, "ct:102": "stopped@pve1"})
     eyes, asked = Eyes(site), {}
-    _request(cast("Observer", eyes), FOUND, now, asked)
+    request(eyes, FOUND, now, asked)
     assert (site.asked, eyes.notes) == ([], [])
     site.mono = 301 * SECOND
-    _request(cast("Observer", eyes), FOUND, now, asked)
+    request(eyes, FOUND, now, asked)
     assert site.asked == ["start ct:102 pve1"]
