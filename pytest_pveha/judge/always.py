@@ -477,9 +477,13 @@ def _stalled(test: TestFacts, sid: str) -> str:
 
 
 def _crawls(test: TestFacts, sid: str) -> str:
-    """Return how much slower a canary writes since the fault. Ceph's recovery and people's tasks explain that."""
+    """Return how much slower a canary writes since the fault. People's tasks explain that.
+
+    So does Ceph's recovery, unless the canary's disks are known to lie elsewhere.
+    """
     objective = real(test.scene.get("slowdown"))
-    on_ceph = mapping(mapping(test.scene.get("guests")).get(sid)).get("stall") is not None
+    has_ceph = mapping(mapping(test.scene.get("guests")).get(sid)).get("stall") is not None
+    on_ceph = mapping(mapping(test.scene.get("canaries")).get(sid)).get("ceph", has_ceph)
     if objective is None or on_ceph or any(re.fullmatch(BY_PEOPLE, task.type) for task in test.tasks or ()):
         return ""
     for during, take in ((False, "its writes take"), (True, "during the fault its writes took")):

@@ -5,7 +5,9 @@ The journal has numbers, digests and the distribution of times, not every write.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -115,6 +117,26 @@ class Ledger:
         except CantTell as error:
             return cant_tell(error.last_seen)
 
+    def breaking(self) -> None:
+        """End the time whose writes ``timing`` compares with. Only the first call counts."""
+        self._pace.broken = True
+
+    @contextmanager
+    def timing(self, places: Mapping[str, str]) -> Iterator[dict[str, tuple[Counter[int], Counter[int]]]]:
+        """Time the writes of the canaries among these guests, each on its node, while the block runs.
+
+        Yields a mapping that afterwards has for each canary that answered how long its writes took before the first
+        fault, and in the block: hundredths of a second → number of writes. No writes go into the journal.
+        """
+        sizes, timed = {}, dict[str, tuple[Counter[int], Counter[int]]]()
+        for sid in sorted(places.keys() & self._readers.keys()):
+            with suppress(SiteError):  # ``write_again`` says why
+                sizes[sid] = self._readers[sid].size(places[sid])
+        yield timed
+        for sid, size in sizes.items():
+            with suppress(SiteError):
+                timed[sid] = self._readers[sid].usual, self._readers[sid].took(places[sid], size)
+
     def clear(self) -> list[str]:
         """Remove our program and its files from all canaries. Return why that failed, for each where it did."""
         left = [trouble for reader in self._readers.values() if (trouble := reader.clear())]
@@ -143,6 +165,8 @@ class Pace:
     on: frozenset[str] = frozenset()
     """The nodes and guests that are read closely; empty: all."""
     over: bool = False
+    broken: bool = False
+    """Whether the test's first fault has begun."""
 
     def close(self, now: int, *names: str) -> bool:
         """Whether a canary with one of these names is read closely now."""
@@ -163,6 +187,8 @@ class Reader:
         self._writes = DurableWrites()
         self._incarnation = ""
         self._silent = self._stalled = False
+        self.usual: Counter[int] = Counter()
+        """How long writes took before the test's first fault: hundredths of a second → number of writes."""
 
     def loop(self) -> None:
         """Read the canary at the given pace until the test is over."""
@@ -229,6 +255,8 @@ class Reader:
     def _add(self, state: WriterStatus, text: str) -> None:
         for summary in self._writes.add(text, state):
             self._write_about("read", state, **summary)
+            if not self._pace.broken:
+                self.usual.update(dict(summary["took"]))
 
     def _check(self, canary: Canary) -> None:
         """Look for all durable writes. If any is gone, go on with those that are left."""
@@ -246,7 +274,7 @@ class Reader:
         If it wasn't seen writing earlier, a failure may be older than the fault.
         """
         fails = no if self._writes else cant_tell
-        canary = Canary(self._site.inside(self._guest.sid, node), self._guest.canary_folder, self._run)
+        canary = self._on(node)
         try:
             if _fresh(*canary.tail(self._deadline(), self._writes.size)):
                 return yes("a write has reached its disk")
@@ -260,6 +288,15 @@ class Reader:
         except SiteError as error:
             return cant_tell(str(error))
         return fails(f"can't write on {node}: no write reached its disk within {WRITES} s")
+
+    def size(self, node: str) -> int:
+        """Return the bytes of the ledger now; the guest runs on that node."""
+        return self._on(node).tail(self._deadline(), 0, 1)[0].size
+
+    def took(self, node: str, offset: int) -> Counter[int]:
+        """Return how long the writes from that byte on took, like ``usual``."""
+        state, text = self._on(node).tail(self._deadline(), offset)
+        return sum((Counter(dict(summary["took"])) for summary in DurableWrites().add(text, state)), Counter[int]())
 
     def compare(self, copy: str, node: str) -> None:
         """See ``Ledger.look_into``."""
@@ -302,8 +339,10 @@ class Reader:
             if self._guest.sid not in rows:
                 raise ProtocolError(f"{self._guest.sid}: the cluster has no such guest")
             self._node = rows[self._guest.sid].node
-        inside = self._site.inside(self._guest.sid, self._node)
-        return Canary(inside, self._guest.canary_folder, self._run)
+        return self._on(self._node)
+
+    def _on(self, node: str) -> Canary:
+        return Canary(self._site.inside(self._guest.sid, node), self._guest.canary_folder, self._run)
 
     def _deadline(self) -> Deadline:
         return self._clock.deadline(PATIENCE)

@@ -1,4 +1,4 @@
-"""Whether enough answers of guests were timed to compare them. Times that vary need more than steady ones."""
+"""How long the answers of guests take, and whether enough were timed. Times that vary need more than steady ones."""
 
 from __future__ import annotations
 
@@ -7,7 +7,8 @@ from collections import Counter, defaultdict
 from collections.abc import Collection
 from typing import Any
 
-from pytest_pveha.judge.measures.slowness import FEW, QUICK, median_of
+from pytest_pveha.judge.measured import Measured
+from pytest_pveha.judge.measures.slowness import FEW, NEAR, QUICK, answer_ratio, median_of
 from pytest_pveha.record.journal import Write
 
 WIDE = 1.25
@@ -25,6 +26,9 @@ class AnswerTimes:
         self._write = write
         self._took: defaultdict[tuple[str, str], Counter[int]] = defaultdict(Counter)
         self._since = 0
+        self._before: defaultdict[tuple[str, str], Counter[int]] = defaultdict(Counter)
+        self.broken_at: int | None = None
+        """When the test's first fault was about to be injected (mono ns)."""
         self._lock = threading.Lock()
 
     def write(self, kind: str, data: dict[str, Any]) -> None:
@@ -32,7 +36,18 @@ class AnswerTimes:
         with self._lock:
             if kind == "took" and data["since"] >= self._since:
                 self._took[data["subject"], data["probe"]].update(dict(data["took"]))
+            if kind == "took" and (self.broken_at is None or data["until"] <= self.broken_at + NEAR):
+                self._before[data["subject"], data["probe"]].update(dict(data["took"]))
         self._write(kind, data)
+
+    def slowdowns(self, sid: str) -> list[Measured]:
+        """Return how many times as long answers take since ``afresh`` as before the first fault, for each probe.
+
+        Probes with few answers before, or none now, are left out.
+        """
+        with self._lock:
+            pairs = [(before, self._took[key]) for key, before in self._before.items() if key[0] == sid]
+            return [answer_ratio(*map(median_of, pair)) for pair in pairs if pair[0].total() >= FEW and pair[1]]
 
     def afresh(self, since: int) -> None:
         """Count only stretches of answers that begin from then on (mono ns)."""

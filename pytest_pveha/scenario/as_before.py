@@ -14,6 +14,7 @@ from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.snapshot import Snapshot
 from pytest_pveha.readiness.again import EVERY, Again
+from pytest_pveha.scenario.returned_nodes import SameNodes
 
 STARTS = 120.0
 """Seconds that guests get together until their applications and clocks are right."""
@@ -23,12 +24,13 @@ BOOTS = 600.0
 
 
 class AsBefore:
-    """The readiness checks that passed, and the marks of the guests."""
+    """The readiness checks that passed, the sizes of the nodes, and the marks of the guests."""
 
     def __init__(self, observer: Observer, running: Iterable[str] = ()) -> None:
         """Ask the site. ``running`` are all guests that run; of VMs outside the inventory only the agent is asked."""
         self._observer = observer
         self.checks = Again(observer)
+        self.nodes = SameNodes(observer)
         named = observer.site.guests
         others = [sid for sid in running if sid.startswith("vm:") and sid not in named.sids]
         self._guests = Guests([*named, *(Guest(sid, "", None, ()) for sid in others)])

@@ -398,7 +398,10 @@ class Scenario:
                     if self._as_before is not None:
                         found = self._not_the_same, self._watch.failed_requests()
                         answers["same_guests"] = self._as_before.guests(scene, *found)
+                        answers["same_nodes"] = self._as_before.nodes.after_test()
                     self._watch.catch_up()
+                    with suppress(SiteError):  # the audit same_guests says why
+                        answers["as_fast"] = self._watch.as_fast(scene.restarted())
                     for name, answer in answers.items():
                         self._write_audit(name, answer)
                     self._left_changed = any(

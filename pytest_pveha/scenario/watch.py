@@ -2,21 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
+from pathlib import PurePosixPath
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError, UsageError
 from pytest_pveha.handles.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.node import Node
-from pytest_pveha.judge.measures.slowness import ENOUGH
-from pytest_pveha.observe.answer import Answer
+from pytest_pveha.judge.measured import Measured
+from pytest_pveha.judge.measures.slowness import ENOUGH, FEW
+from pytest_pveha.judge.measures.writes import mean_of, write_ratio
+from pytest_pveha.observe.answer import Answer, cant_tell, no, together, yes
 from pytest_pveha.observe.arbiters import MonWitness
 from pytest_pveha.observe.audits import CLUSTER
 from pytest_pveha.observe.canary_writes import Ledger
 from pytest_pveha.observe.ceph_witness import CephWitness
-from pytest_pveha.observe.cluster_tasks import ClusterTasks
+from pytest_pveha.observe.cluster_tasks import ClusterTasks, work_under_way
 from pytest_pveha.observe.guest_processes import GuestProcesses
 from pytest_pveha.observe.new_addresses import Addresses, NewAddresses
 from pytest_pveha.observe.observer import READ, Observer
@@ -46,6 +49,9 @@ TOLD = 0.1
 
 CATCH_UP = 10.0
 """Seconds in which every probe is asked again."""
+
+WARMS_UP = 300.0
+"""Seconds in which a guest that has moved or booted must be as fast as before."""
 
 CANARIES_WRITE = 8 * SECOND
 """Nanoseconds for which canaries write before a fault: enough for 30 writes, even if only four succeed in a second."""
@@ -125,7 +131,11 @@ class Watch:
                 for sid, was in sorted(self._before.guests.items())
             },
             "canaries": {
-                guest.sid: {"stall": objectives.write_stall.of(guest), "rpo": rpo.get(guest.sid, 0.0)}
+                guest.sid: {
+                    "stall": objectives.write_stall.of(guest),
+                    "rpo": rpo.get(guest.sid, 0.0),
+                    "ceph": site.has_ceph and self._may_lie_on_ceph(guest),
+                }
                 for guest in canaries
             },
             "slowdown": objectives.slowdown,
@@ -157,6 +167,61 @@ class Watch:
             with suppress(SiteError):
                 numbers = {str(job.vmid) for job in site.replication.jobs(site.clock.deadline(READ)).values()}
         return [guest for guest in guests if guest.sid in site.replicated or guest.sid.partition(":")[2] in numbers]
+
+    def _may_lie_on_ceph(self, guest: Guest) -> bool:
+        """Return False only if every disk of the guest is known to lie on another kind of storage."""
+        site, node = self._observer.site, self._before.guests.get(guest.sid, "").partition("@")[2]
+        if not node or not site.cluster.proxmox:
+            return True
+        try:
+            storages = site.storages.defined(site.clock.deadline(READ))
+            drives = site.cluster.hardware(guest.sid, node, site.clock.deadline(READ)).drives
+        except SiteError:
+            return True
+        cephfs = [storage.path for storage in storages.values() if storage.type == "cephfs" and storage.path]
+        elsewhere = {
+            name
+            for name, storage in storages.items()
+            if storage.type not in ("rbd", "cephfs")
+            and not any(map(PurePosixPath(storage.path).is_relative_to, cephfs))
+        }
+        return any(drive.storage not in elsewhere for drive in drives if not drive.medium)
+
+    def as_fast(self, places: Mapping[str, str]) -> Answer:
+        """Say whether these guests, each on its node, answer and write as fast as before the first fault.
+
+        A guest that has just booted or moved may be slow for a while. So it is timed again and again, and counts as
+        slower only if it surely is every time.
+        """
+        site, objective = self._observer.site, self._objectives.slowdown
+        timed = {guest.sid for guest in site.guests if guest.probes or guest.canary}
+        left = {sid: node for sid, node in places.items() if sid in timed}
+        until, answers = site.clock.deadline(WARMS_UP), dict[str, Answer]()
+        while left and not until.expired():
+            self._observer.tell("guests are as fast as before", together(answers, "").saw)
+            for sid, what, times in sorted(self._slowdowns(left), key=lambda row: row[2].low):  # the worst counts
+                saw = f"on {left[sid]} {what} {times} as long as before ({times.about}; allowed: {objective:g})"
+                answers[sid] = no(saw) if times.low > objective else yes(saw)
+            left = {sid: left[sid] for sid, answer in answers.items() if answer.verdict == "no"}
+        answer = together(answers, f"{len(answers)} guests that moved or started anew were timed, and none is slower")
+        if left and (work := work_under_way(self._observer)):
+            return cant_tell(f"{answer.saw}; that may be because of {work}")
+        return answer
+
+    def _slowdowns(self, places: Mapping[str, str]) -> Iterator[tuple[str, str, Measured]]:
+        """Time the guests for some seconds. Yield for each how many times as long as before something takes."""
+        clock = self._observer.site.clock
+        with self.fast(), self.ledger.timing(places) as writes:
+            self._times.afresh(clock.now().mono)
+            self.mark()
+            clock.sleep(CANARIES_WRITE / SECOND)
+            self.mark()
+            clock.sleep(TOLD)
+        for sid in places:
+            yield from ((sid, "its answers take", times) for times in self._times.slowdowns(sid))
+        for sid, (before, now) in writes.items():
+            if before.total() >= FEW and now:
+                yield sid, "its writes take", write_ratio(mean_of(before), mean_of(now))
 
     def failed_requests(self) -> dict[str, Answer]:
         """Return the VMs whose disk requests have failed since the first fault."""
@@ -236,6 +301,10 @@ class Watch:
                     self.take_baseline()
                     longer = self.time_enough_answers()
                     self._broken = True
+                if self._times.broken_at is None:
+                    self._times.broken_at = self._observer.site.clock.now().mono
+                    self.mark()
+                    self.ledger.breaking()
                 yield longer
         finally:
             self.ledger.calmly()

@@ -86,6 +86,8 @@ EVENTS: dict[str, Point] = {
 ANSWERS: dict[str, Point] = {
     # nodes
     "node_version": _point("the version of Proxmox VE on the node", "node"),
+    "node_memory": _point("bytes of memory that the node's kernel has found", "node"),
+    "node_cpus": _point("how many processors the node's kernel has found", "node"),
     "processor_flags": _point("what the node's processors can do", "node"),
     "machine_versions": _point("the versions of QEMU's machine types that the node knows, newest first", "node"),
     "mapped_devices": _point(
@@ -156,6 +158,7 @@ ANSWERS: dict[str, Point] = {
     "may_be_fenced": _point("whether HA fences a node that it misses", "node"),
     "waits_for_lock": _point("whether HA waits until a dead node's lock has expired", "node"),
     "leaves_maintenance": _point("whether the node's LRM heeds that maintenance is over", "node"),
+    "lrm_works": _point("whether the node's LRM starts, stops and moves the services that it has", "node"),
     "shutdown_policy": _point("the policy that the node's LRM follows when it shuts down", "node"),
     "thaws_services": _point("whether HA lets the services of a node go on that is back", "node"),
     "death_overlooked": _point("whether HA goes on calling a guest started whose process was killed", "guest"),

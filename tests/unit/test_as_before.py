@@ -29,6 +29,7 @@ def site(monkeypatch):
         return state.answers.get((guest.sid, node), yes(""))
 
     monkeypatch.setattr(as_before, "Again", lambda observer: None)
+    monkeypatch.setattr(as_before, "SameNodes", lambda observer: None)
     monkeypatch.setattr(as_before, "wait_until", lambda *_, **__: None)
     monkeypatch.setattr(as_before.same_guest, "read_marks", read_marks)
     monkeypatch.setattr(as_before.same_guest, "compare", compare)

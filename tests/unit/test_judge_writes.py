@@ -429,3 +429,13 @@ def test_the_writes_of_a_bystander_must_not_crawl(took: int, tasks: list[Task], 
     found.scene = {"nodes": ["pve2"], "guests": {SID: {"was": "running@pve2"}}, "slowdown": 1.5}
     found.tasks = tasks
     assert len(list(always.harm_to_bystanders(found))) == harmed
+
+
+@pytest.mark.parametrize(("canary", "harmed"), [({"ceph": False}, 1), ({"ceph": True}, 0), ({}, 0)])
+def test_ceph_excuses_only_the_slow_writes_of_guests_on_it(canary: dict[str, bool], harmed: int) -> None:
+    """On a site with Ceph. A journal that doesn't say where the disks lie excuses all."""
+    found = facts(HEALTHY[0], read(OLD, 310, 340, took=[[80, 151]]), check(341))
+    guests = {SID: {"was": "running@pve2", "stall": 35.0}}
+    found.scene = {"nodes": ["pve2"], "guests": guests, "canaries": {SID: canary}, "slowdown": 1.5}
+    found.tasks = []
+    assert len(list(always.harm_to_bystanders(found))) == harmed

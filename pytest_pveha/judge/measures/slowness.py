@@ -69,7 +69,7 @@ def judge_answer_slowdown(test: TestFacts, subject: str, params: Mapping[str, An
             _middle(stretches, f"{probe} {when}", params.get("enough", ENOUGH))
             for stretches, when in ((before, "before the fault"), (after, "after the heal"))
         )
-        ratios.append(_ratio(was, is_))
+        ratios.append(answer_ratio(was, is_))
     worst = max(ratios, key=lambda item: (item.value or 0, item.low))
     # within its bounds another probe may be worse
     return replace(worst, low=max(item.low for item in ratios), high=max(item.high or 0 for item in ratios))
@@ -122,7 +122,8 @@ def _at(spread: Counter[int], rank: int) -> int:
     return max(spread)
 
 
-def _ratio(before: tuple[int, int, int], after: tuple[int, int, int]) -> Measured:
+def answer_ratio(before: tuple[int, int, int], after: tuple[int, int, int]) -> Measured:
+    """Return how many times as long answers take, from two results of ``median_of``."""
     medians = f"half of the answers within {_ms(before[1])} before, {_ms(after[1])} after"
     was, is_ = ([max(QUICK, length) for length in lengths] for lengths in (before, after))
     return Measured(is_[1] / was[1], is_[0] / was[2], is_[2] / was[0], "times", about=medians)

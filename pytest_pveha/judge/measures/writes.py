@@ -459,7 +459,11 @@ def _slower(
     begin = _begin(test)
     first = [reading for life in _lives(test, subject) for reading in life.readings if reading.answered <= begin]
     before = _mean(first, subject, "before the fault", enough)
-    after = _mean(readings, subject, when, enough)
+    return write_ratio(before, _mean(readings, subject, when, enough), word)
+
+
+def write_ratio(before: tuple[float, float], after: tuple[float, float], word: str = "after") -> Measured:
+    """Return how many times as long writes take, from two results of ``mean_of``."""
     low = max(0.0, after[0] - after[1]) / (before[0] + before[1])
     least = before[0] - before[1]
     high = None if least <= 0 else (after[0] + after[1]) / least
@@ -499,13 +503,21 @@ def _rebuilt(test: TestFacts, span: tuple[int, int], *, all_: bool = False) -> b
 
 
 def _mean(readings: list[Reading], subject: str, when: str, enough: int) -> tuple[float, float]:
-    """Return how many seconds a write took on average, and three standard errors of that."""
     spread: Counter[int] = Counter()
     for reading in readings:  # a write that hung counts as a stall
         spread.update({size: times for size, times in reading.took.items() if size * STEP < SECOND})
-    count = sum(spread.values())
-    if count < enough:
+    if (count := spread.total()) < enough:
         raise Inconclusive(f"{count} writes of {subject} were read back {when}, {enough} are needed")
+    return mean_of(spread)
+
+
+def mean_of(spread: Counter[int]) -> tuple[float, float]:
+    """Return how many seconds a write took on average, and three standard errors of that.
+
+    Args:
+        spread: hundredths of a second → number of writes.
+    """
+    count = spread.total()
     mean = sum(value * times for value, times in spread.items()) / count
     variance = sum((value - mean) ** 2 * times for value, times in spread.items()) / count
     # begin and end are both rounded down to a step, so the errors cancel out on average

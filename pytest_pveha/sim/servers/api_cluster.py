@@ -9,7 +9,7 @@ from typing import Any
 
 from pytest_pveha.sim.servers.api_registry import AUDIT, PARAMETERS, ApiError, Call, route
 from pytest_pveha.sim.servers.api_tasks import task_entry
-from pytest_pveha.sim.servers.facts import REPOSITORY_ID, Facts
+from pytest_pveha.sim.servers.facts import CPUS, REPOSITORY_ID, Facts
 from pytest_pveha.sim.world.corosync import TOKEN
 from pytest_pveha.sim.world.model import Guest, Node
 from pytest_pveha.sim.world.rules import listed
@@ -138,9 +138,9 @@ def node_entry(facts: Facts, node: Node) -> dict[str, Any]:
         "node": node.name,
         "status": status,
         "type": "node",
-        "maxcpu": 8,
+        "maxcpu": facts.world.points.ask("node_cpus", CPUS, node),
         "maxdisk": DISK["maxdisk"],
-        "maxmem": node.spec.memory_bytes,
+        "maxmem": facts.world.points.ask("node_memory", node.spec.memory_bytes, node),
     }
     if status == "online":
         entry |= {"cpu": 0.05, "disk": DISK["disk"], "mem": used(node), "uptime": int(facts.uptime(node))}

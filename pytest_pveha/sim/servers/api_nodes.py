@@ -27,13 +27,14 @@ def nodes(call: Call) -> list[dict[str, Any]]:
 def node_status(call: Call, node: str) -> dict[str, Any]:
     """Return the node's hardware, load and uptime."""
     facts = call.facts
-    total, taken = facts.node.spec.memory_bytes, used(facts.node)
+    total, taken = facts.world.points.ask("node_memory", facts.node.spec.memory_bytes, facts.node), used(facts.node)
+    cpus = facts.world.points.ask("node_cpus", CPUS, facts.node)
     return {
         "boot-info": {"mode": "efi", "secureboot": 0},
         "cpu": 0.05,
         "cpuinfo": {
-            "cores": CPUS,
-            "cpus": CPUS,
+            "cores": cpus,
+            "cpus": cpus,
             "flags": facts.world.points.ask("processor_flags", _FLAGS, facts.node),
             "hvm": "1",
             "mhz": "2300.000",

@@ -101,7 +101,7 @@ class GuestActs:
     def _has_memory(self, node: Node, guest: Guest) -> bool:
         """Return whether the node has enough memory for the guest beside those that run there."""
         used = sum(other.spec.memory_bytes for other in self._world.guests.values() if node.name in other.processes)
-        return used + guest.spec.memory_bytes <= node.spec.memory_bytes
+        return used + guest.spec.memory_bytes <= self._world.points.ask("node_memory", node.spec.memory_bytes, node)
 
     def run(self, guest: Guest, node: Node) -> GuestProcess:
         """Start the guest's process on the node without any check."""
@@ -231,6 +231,9 @@ class GuestActs:
             return f"ERROR: Problem found while scanning volumes - {trouble}"
         if guest.kind == "vm" and node.name in guest.processes and not self._has_memory(there, guest):
             return "ERROR: online migrate failure - remote command failed: Cannot allocate memory"
+        # a live migration starts the VM on the target first (qemu-server 9.2.6, QemuMigrate.pm, phase2)
+        if node.name in guest.processes and (error := self._world.points.ask("start_error", "", guest, there)):
+            return f"ERROR: online migrate failure - remote command failed: {error}"
         return None
 
     def _possible(self, move: _Move) -> bool:

@@ -70,6 +70,8 @@ class Workers:
 
     def attend(self, mine: Mapping[str, Facts]) -> None:
         """Queue what these services need and isn't done yet."""
+        if not self._world.points.ask("lrm_works", True, self._node):
+            return
         for sid in self._tries.keys() - mine.keys():
             del self._tries[sid]
         uids = {service["uid"] for service in mine.values()}

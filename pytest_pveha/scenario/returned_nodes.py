@@ -1,0 +1,117 @@
+"""Whether the nodes are the same after a test: they have their memory and CPUs, and their LRMs work."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass
+
+from pytest_pveha.errors import CantTell, NotMet, SiteError
+from pytest_pveha.observe.answer import Answer, cant_tell, no, together, yes
+from pytest_pveha.observe.condition import Condition, ask, wait_until
+from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.readiness.again import EVERY
+
+MIB = 1 << 20
+
+RESERVED, SHARE = 512 * MIB, 0.02
+"""Bytes, plus a share of all, by which a node's memory may shrink in a boot. MemTotal lacks what the firmware and the
+kernel reserve (proc(5)), such as for a crash kernel. One module of 32 is more than that."""
+
+REPORTS = 180.0
+"""Seconds in which pvestatd reports a node's size, and an LRM its services. Each does so every ten seconds."""
+
+
+@dataclass(frozen=True, slots=True)
+class Size:
+    """A node's bytes of memory, and its number of CPUs."""
+
+    memory: int
+    cpus: int
+
+    def lacks(self, before: Size) -> list[str]:
+        """Return what is missing, in words."""
+        missing = []
+        if before.memory - self.memory > RESERVED + SHARE * before.memory:
+            missing.append(f"{self.memory // MIB} MiB of memory instead of {before.memory // MIB}")
+        if self.cpus < before.cpus:
+            missing.append(f"{self.cpus} CPUs instead of {before.cpus}")
+        return missing
+
+
+class SameNodes:
+    """Remembers each node's size from before its last boot."""
+
+    def __init__(self, observer: Observer) -> None:
+        self._observer = observer
+        self._boots = self._boot_ids()
+        self._sizes: dict[str, Size] = {}
+        with suppress(SiteError):  # ``after_test`` lists those nodes as not proven
+            self._sizes = _sizes(observer)
+
+    def after_test(self) -> Answer:
+        """Say whether the nodes that booted have their size, and the LRMs have confirmed the inventory's guests."""
+        observer, earlier, self._boots = self._observer, self._boots, self._boot_ids()
+        if not observer.site.cluster.proxmox:
+            return yes("nothing is compared without Proxmox VE")
+        booted = [name for name, boot_id in self._boots.items() if boot_id != earlier[name]]
+        before = {name: self._sizes.pop(name) for name in booted if name in self._sizes}
+        for name in (name for name in booted if name not in before):
+            line = {"condition": f"memory and CPUs of {name} after its boot", "within": 0.0, "low": None, "high": None}
+            saw = "not observed: the cluster didn't report them before"
+            observer.write("expect", {**line, "outcome": "not_there", "saw": saw})
+
+        def sized(observer: Observer) -> Answer:
+            now = _sizes(observer) if booted else {}
+            self._sizes |= now
+            unknown = [name for name in before if name not in now]
+            return cant_tell(f"the cluster doesn't report the size of {', '.join(unknown)}") if unknown else yes("")
+
+        answers = {"sizes": self._wait(Condition("the nodes report their size", sized))}
+        for name, size in before.items():
+            if name in self._sizes and (missing := self._sizes[name].lacks(size)):
+                answers[name] = no(f"it returned with {' and '.join(missing)}")
+        answers["HA"] = self._wait(Condition("the LRMs have confirmed their services", _confirmed))
+        return together(answers, f"{len(before)} nodes that booted have their memory and CPUs, and the LRMs work")
+
+    def _wait(self, condition: Condition) -> Answer:
+        """Return the condition's answer. One that isn't yes gets some time."""
+        answer = ask(condition.ask, self._observer)
+        try:
+            return (
+                answer
+                if answer.verdict == "yes"
+                else yes(wait_until(condition, REPORTS, self._observer, every=EVERY).saw)
+            )
+        except NotMet as error:
+            return no(error.last_seen)
+        except CantTell as error:
+            return cant_tell(error.last_seen)
+
+    def _boot_ids(self) -> dict[str, str | None]:
+        return {name: self._observer.last(f"boot_id/{name}") for name in self._observer.site.nodes.names}
+
+
+def _sizes(observer: Observer) -> dict[str, Size]:
+    """Return the size of each node that is online and has reported it."""
+    cluster, deadline = observer.site.cluster, observer.site.clock.deadline
+    if not cluster.proxmox:
+        return {}
+    memory, cpus = cluster.memory(deadline(READ)), cluster.processors(deadline(READ))
+    return {name: Size(total, cpus[name]) for name, (total, _) in memory.items() if total and cpus.get(name)}
+
+
+def _confirmed(observer: Observer) -> Answer:
+    """Check that an LRM has answered for each started guest of the inventory.
+
+    A live migration needs nothing from the target's LRM, so a guest may run under one that would never start it. The
+    master drops a service's flag ``running`` at each change of state, and sets it when the LRM reports success
+    (pve-ha-manager 5.2, Manager.pm, change_service_state and next_state_started).
+    """
+    site = observer.site
+    services = site.cluster.manager(site.clock.deadline(READ)).services
+    waiting = [
+        f"the LRM of {row.node} doesn't confirm that {sid} runs"
+        for sid, row in sorted(services.items())
+        if sid in site.guests.sids and row.state == "started" and not row.running
+    ]
+    return no(f"{', '.join(waiting)}; see `journalctl -u pve-ha-lrm` there") if waiting else yes("they have")

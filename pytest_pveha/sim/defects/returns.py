@@ -1,0 +1,77 @@
+"""Planted defects that show only after a node's return: the failover was good, and the next one would not be."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from pytest_pveha.sim.defects.definition import defect
+
+if TYPE_CHECKING:
+    from pytest_pveha.sim.defects.site import Site
+    from pytest_pveha.sim.world.model import Guest
+
+_POWER_LOSS = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]"
+
+
+@defect(
+    "a node returns with half its memory",
+    "the firmware found errors in its memory test, and switched those modules off",
+    caught_by=_POWER_LOSS,
+    verdict="rejected",
+    cause=r"audit same_nodes found harm: pve\d: it returned with 32768 MiB of memory instead of 65536",
+    long=True,
+)
+def returns_with_half_its_memory(site: Site) -> None:
+    site.replace("node_memory", lambda size, node: size // 2 if node.life else size)
+
+
+@defect(
+    "a node returns with half its CPUs",
+    "the firmware lost its settings, and SMT is off",
+    caught_by=_POWER_LOSS,
+    verdict="rejected",
+    cause=r"audit same_nodes found harm: pve\d: it returned with .*4 CPUs instead of 8",
+    long=True,
+)
+def returns_with_half_its_cpus(site: Site) -> None:
+    site.replace("node_cpus", lambda count, node: count // 2 if node.life else count)
+
+
+@defect(
+    "a node returns with an LRM that holds its lock and writes its status, but starts nothing",
+    "it can't fork its workers, because a limit for its tasks took effect with the boot",
+    caught_by=_POWER_LOSS,
+    verdict="rejected",
+    cause=r"audit same_nodes found harm: .*the LRM of pve\d doesn't confirm that vm:\d+ runs",
+    long=True,
+)
+def returned_lrm_starts_nothing(site: Site) -> None:
+    site.replace("lrm_works", lambda works, node: works and not node.life)
+
+
+@defect(
+    "guests take 200 ms for an answer once they are back on a node that has booted",
+    "the node came back in a power-saving mode, or its network card at a lower speed",
+    caught_by=_POWER_LOSS,
+    verdict="rejected",
+    cause=r"audit as_fast found harm: .*vm:\d+: on pve\d its answers take \d+(\.\d)? times",
+    long=True,
+)
+def answers_slowly_at_home(site: Site) -> None:
+    site.replace("answer_seconds", lambda seconds, guest: 0.2 if _on_a_returned_node(site, guest) else seconds)
+
+
+@defect(
+    "the writes of guests take ten times as long once they are back on a node that has booted",
+    "the node came back with one path to its storage, or with its controller's cache switched off",
+    caught_by=_POWER_LOSS,
+    verdict="rejected",
+    cause=r"audit as_fast found harm: .*vm:\d+: on pve\d its writes take \d+(\.\d)? times",
+    long=True,
+)
+def writes_slowly_at_home(site: Site) -> None:
+    site.replace("write_slowdown", lambda times, guest, process: 10.0 if _on_a_returned_node(site, guest) else times)
+
+
+def _on_a_returned_node(site: Site, guest: Guest) -> bool:
+    return any(node.life and node.name in guest.processes for node in site.nodes)
