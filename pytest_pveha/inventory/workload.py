@@ -59,8 +59,8 @@ class Probe(Block):
     icmp: IcmpProbe | None = None
     """Good if a ping every 2 s is answered. Simulated sites don't support it."""
     agent: Literal[True] | None = None
-    """Asks the QEMU guest agent every 4 s, or runs a command in a container. Add another probe, because this one can't
-    tell anything while the API hangs."""
+    """Asks the QEMU guest agent every 4 s, or runs a command in a container. Add a `tcp` or `http` probe,
+    which then times the guest: an agent's replies are coarse, and stop while the API hangs."""
 
     @property
     def kind(self) -> str:

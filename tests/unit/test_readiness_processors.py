@@ -7,6 +7,7 @@ from typing import Any, cast
 
 import pytest
 
+from pytest_pveha.handles.cluster import Rules
 from pytest_pveha.handles.guest_devices import hardware
 from pytest_pveha.readiness import alike
 
@@ -32,7 +33,7 @@ def test_features_that_the_other_node_lacks_are_named(cpu: str, home: str, other
     flags = {"n1": home, "n2": other}
     cluster = SimpleNamespace(
         processor=lambda node, deadline: (8, frozenset(f"{COMMON} {flags[node]}".split())),
-        ha_rules=lambda deadline: SimpleNamespace(candidates=dict),
+        ha_rules=lambda deadline: Rules({}, None, {}),
         hardware=lambda sid, node, deadline: hardware({"cpu": cpu}),
     )
     site = SimpleNamespace(
