@@ -439,7 +439,8 @@ def _judged(test: TestFacts, *, rules: bool) -> TestVerdict:
         findings = [finding for finding in findings if finding[0] not in ("inconclusive", "invalid")]
     nothing = all(claim.verdict == "not proven" for claim in claims)
     if nothing and not findings:  # if something kept the test from making claims, that is the reason
-        findings.append(("not proven", "it makes no claim, so it proves nothing"))
+        absent = [text(row.get("saw")) for row in test.expects if row.get("outcome") == NOT_THERE]
+        findings.append(("not proven", _sentence(absent) or "it makes no claim, so it proves nothing"))
     verdict = min((verdict for verdict, _ in findings), key=WORST_FIRST.index, default="accepted")
     reason = _sentence([reason for word, reason in findings if word == verdict])
     missed = [said for word, said in findings if word == "rejected" and said not in reason]

@@ -150,6 +150,14 @@ def test_how_a_test_ended_gives_its_verdict(outcome: str, error: str | None, ver
     assert found.exit_code == EXITS[verdict]
 
 
+def test_a_check_with_nothing_to_look_at_gives_the_reason() -> None:
+    """A test that has no other claim is not proven because of what the check missed."""
+    entries = without(accepted_run(), "claim")
+    missed = {"condition": "c", "within": 0.0, "low": None, "high": None, "outcome": "not_there", "saw": "no BMC"}
+    entries.insert([entry.kind for entry in entries].index("test.close"), Entry("expect", missed, TEST))
+    assert the_test(judged(entries)) == ("not proven", "no BMC")
+
+
 def test_a_dirty_site_after_a_fault_is_dirty() -> None:
     """SiteDirty refuses a test that broke nothing, and condemns one that did."""
     verdict = judged(changed(accepted_run(), "test.close", outcome="error", error="SiteDirty", reason="still 2 of 3"))
