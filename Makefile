@@ -12,7 +12,7 @@ LABS ?= 6
 HANGS := --timeout=600
 unexport PYTHONDONTWRITEBYTECODE  # hundreds of processes would each compile everything again
 
-.PHONY: help demo test test-slow test-daemons daemon-packages lint types unit coverage bench proof pages lock clean
+.PHONY: help demo test test-slow test-daemons daemon-packages lint types unit coverage bench proof corpus corpus-results pages lock clean
 
 help:
 	@echo "make demo      the main job on a simulated site with Ceph and backups (2 to 3 minutes);"
@@ -27,6 +27,9 @@ help:
 	@echo "               runs killed at every step, random scenarios (SCENARIOS=$(SCENARIOS)), and measured times"
 	@echo "               against the truth; STRIKES=K/N plays every N-th case from the K-th on;"
 	@echo "               the tables are in $(PROOF)/tables.md"
+	@echo "make corpus    play the demo, every planted defect and every healthy site again, and store their journals in"
+	@echo "               tests/corpus (half an hour); ONLY=NAME plays the defects and sites with that name"
+	@echo "make corpus-results  store today's results of these journals, after a correction of the judge"
 	@echo "make pages     the meanings of the inventory's keys, from the models into docs/reference"
 	@echo "make lock      the lock files anew from pyproject.toml (needs uv)"
 	@echo "make clean     without .venv and caches; reports stay"
@@ -89,6 +92,15 @@ proof: $(VENV)/dev.stamp
 	$(BIN)/pytest tests -q -W error -n $(TESTERS) -m proof; status=$$?; \
 	$(BIN)/python benchmarks/tables.py $(PROOF); exit $$status
 	$(BIN)/python benchmarks/figures.py --only truth --seeds 200
+
+corpus: $(VENV)/dev.stamp $(if $(ONLY),,demo)
+	$(if $(ONLY),,CORPUS=1 $(BIN)/python -m tests.corpus.journals reports/latest)
+	CORPUS=1 $(BIN)/pytest tests/mutants/test_planted_defects.py tests/variants/test_variants.py -q -W error $(HANGS) \
+	-n $(TESTERS) --dist worksteal -k "(caught_and_named or refuses_is_named or a_suite_is_green)$(if $(ONLY), and $(ONLY))"
+	@$(MAKE) --no-print-directory corpus-results
+
+corpus-results: $(VENV)/dev.stamp
+	$(BIN)/python -m tests.corpus.journals
 
 # --- the virtual environment ------------------------------------------------------------------------------------
 # Made again whenever what it is made from has changed. The distribution's Python where it is 3.11 or newer, for one that

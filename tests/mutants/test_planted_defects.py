@@ -16,6 +16,7 @@ from whole_run import ROOT, Outcome, Place
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.defects import DEFECTS
 from pytest_pveha.sim.defects.definition import Catch
+from tests.corpus import journals
 from tests.mutants.sites import SITES
 from tests.proof import in_turn
 
@@ -31,6 +32,8 @@ CATCHES = {
 """What suites must catch; tests of this project, which catch the others, plant them themselves."""
 REFUSED = {name: catch for name, (_, catch) in CATCHES.items() if catch.rule}
 """What the interlock refuses to add to: played together, for nothing is broken."""
+REFUSED_RUN = "all that the interlock refuses"
+"""The name of that run in the corpus."""
 TOGETHER = (
     (
         "boot-drops-lrm",
@@ -114,6 +117,7 @@ def test_the_defect_is_caught_and_named(name: str) -> None:
             assert len(here.open_runs()) == 1
         else:
             assert_left_whole(outcome, here, catch.left)
+        journals.keep("defects", name, outcome.folder)
 
 
 @pytest.mark.parametrize("names", [pytest.param(row, id=row[0]) for row in TOGETHER])
@@ -191,8 +195,10 @@ def test_every_defect_says_what_it_looks_like() -> None:
 
 def test_what_the_interlock_refuses_is_named() -> None:
     """On a site with all of these at once each is named by the rule that is about it, and nothing is broken."""
-    with whole_run.place() as here, refusing.campaign(here, defects=list(REFUSED)) as run:
-        answers = [refused(run, f"cut-{node}", cut(node), ("power-cut",)) for node in ("pve2", "pve3")]
+    with whole_run.place() as here:
+        with refusing.campaign(here, defects=list(REFUSED)) as run:
+            answers = [refused(run, f"cut-{node}", cut(node), ("power-cut",)) for node in ("pve2", "pve3")]
+        journals.keep("defects", REFUSED_RUN, run.folder)
     assert {answer.verdict for answer in answers} == {catch.verdict for catch in REFUSED.values()}
     for name, catch in REFUSED.items():
         naming = [answer for answer in answers if re.search(catch.cause, answer.reason)]

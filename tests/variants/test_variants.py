@@ -18,6 +18,7 @@ from pytest_pveha import fixtures, released_fixtures
 from pytest_pveha.inventory.load import load
 from pytest_pveha.scenario import site_ceph, site_checks, site_guests, site_nodes, site_ring
 from pytest_pveha.selection import not_applicable, unprovable
+from tests.corpus import journals
 from tests.proof import in_turn, keep, share
 
 OFTEN = ("backed-up-encrypted-and-live",)
@@ -114,6 +115,7 @@ def test_the_table_knows_what_is_said_on_site_alone() -> None:
 def test_a_suite_is_green_on(variant: Variant, here: whole_run.Place) -> None:
     """The one test that the table names for a quick look at this site, whose nodes boot fast."""
     assert_green(here, variant, variant.quick, boot_seconds=40)
+    journals.keep("sites", variant.name, here.latest)
 
 
 @pytest.mark.proof
