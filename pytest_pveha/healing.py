@@ -15,8 +15,8 @@ from urllib.parse import quote
 from pytest_pveha.clock import Clock, LiveClock
 from pytest_pveha.errors import EvidenceError, HealFailed, PvehaError, SiteBusy, SiteError
 from pytest_pveha.extensions import load_usable
-from pytest_pveha.faults.dead_man import STORE, Keeping, Kept, remembered
 from pytest_pveha.faults.heal_run import heal, run_id
+from pytest_pveha.faults.safety.dead_man import STORE, Keeping, Kept, remembered
 from pytest_pveha.handles.canary import sweep
 from pytest_pveha.handles.cluster_lease import (
     HALF_MADE,

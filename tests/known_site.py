@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from typing import Any, TypeVar
 
 from pytest_pveha.faults.fault import Reach
-from pytest_pveha.faults.interlock import SiteSurvey
-from pytest_pveha.faults.objections.data import CephState
+from pytest_pveha.faults.safety.interlock import SiteSurvey
+from pytest_pveha.faults.safety.objections.data import CephState
 
 T = TypeVar("T")
 

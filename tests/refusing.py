@@ -18,7 +18,7 @@ from pytest_pveha import simulator_process
 from pytest_pveha.errors import PvehaError
 from pytest_pveha.faults.catalogue import Faults
 from pytest_pveha.faults.fault import Reach
-from pytest_pveha.faults.interlock import LEFT, RULES, SiteSurvey
+from pytest_pveha.faults.safety.interlock import LEFT, RULES, SiteSurvey
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import load

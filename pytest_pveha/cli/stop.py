@@ -46,7 +46,7 @@ def run(options: argparse.Namespace) -> int:
 
 def _ask_elsewhere(inventory: Inventory, why: str) -> int:
     """Leave the request on the nodes for a run of another machine."""
-    from pytest_pveha.faults.dead_man import ask_to_stop
+    from pytest_pveha.faults.safety.dead_man import ask_to_stop
     from pytest_pveha.handles.cluster_lease import lease_holder
     from pytest_pveha.healing import may_live
     from pytest_pveha.scenario.read_only import visited

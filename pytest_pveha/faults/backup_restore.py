@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import PreflightRefused, ProtocolError, SiteError
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, Reach, Restoring, Undo
-from pytest_pveha.faults.objections.ourselves import AGENT_ASKED, AGENT_USED
 from pytest_pveha.faults.restore_allowed import not_restorable
+from pytest_pveha.faults.safety.objections.ourselves import AGENT_ASKED, AGENT_USED
 from pytest_pveha.faults.verbs import Faults, Run, verb
 from pytest_pveha.handles import restored_guests
 from pytest_pveha.handles.backups import Backup, Backups, Contents

@@ -9,15 +9,15 @@ from typing import Any
 
 from pytest_pveha.errors import EvidenceError, HealFailed, Interrupted, PvehaError, SiteError
 from pytest_pveha.faults.catalogue import FAULTS, from_plan
-from pytest_pveha.faults.dead_man import Keeping
 from pytest_pveha.faults.fault import Danger
-from pytest_pveha.faults.session import heal as heal_fault
-from pytest_pveha.faults.session import tell_fired
+from pytest_pveha.faults.safety.dead_man import Keeping
+from pytest_pveha.faults.safety.session import heal as heal_fault
+from pytest_pveha.faults.safety.session import tell_fired
 from pytest_pveha.faults.site_as_found import accepted, heal_site
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.questions import Contact
-from pytest_pveha.observe.snapshot import Snapshot
+from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.record.journal import Journal, Line, read
 from pytest_pveha.record.open_runs import OpenFault, OpenRuns, open_faults
 from pytest_pveha.record.operator_questions import Desk

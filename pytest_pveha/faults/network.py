@@ -11,9 +11,9 @@ from typing import Any
 from pytest_pveha.errors import PreflightRefused, SiteError
 from pytest_pveha.faults import rules
 from pytest_pveha.faults.crash import given_up, on_guard, reset_given_up
-from pytest_pveha.faults.dead_man import GRACE
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, QuorumLoss, Reach, Undo
 from pytest_pveha.faults.news import ISOLATED, LINK_LOST, News
+from pytest_pveha.faults.safety.dead_man import GRACE
 from pytest_pveha.faults.verbs import TRIAL_GRACE, TRIAL_LIMIT, Broken, Faults, Run, verb
 from pytest_pveha.handles import corosync
 from pytest_pveha.handles.guest import Nodes

@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.observe.cluster_tasks import first_failure
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.snapshot import Snapshot
+from pytest_pveha.observe.state.snapshot import Snapshot
+from pytest_pveha.observe.watchers.cluster_tasks import first_failure
 
 
 def note_repair(observer: Observer, text: str) -> None:

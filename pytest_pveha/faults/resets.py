@@ -9,9 +9,9 @@ from contextlib import suppress
 
 from pytest_pveha.clock import SECOND, Instant
 from pytest_pveha.errors import PreflightRefused, SiteError, Unreachable
-from pytest_pveha.faults.dead_man import ACT, acted, kept_of
 from pytest_pveha.faults.fault import DeadMan, Undo
 from pytest_pveha.faults.repairs import note_repair
+from pytest_pveha.faults.safety.dead_man import ACT, acted, kept_of
 from pytest_pveha.handles.node import UPTIME, Node
 from pytest_pveha.handles.shell import all_of, into, one_of, quote
 from pytest_pveha.observe.observer import Observer

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from pytest_pveha.faults.objections.ourselves import lacking
+from pytest_pveha.faults.safety.objections.ourselves import lacking
 from pytest_pveha.handles import restore_rights
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.observer import READ

@@ -13,14 +13,14 @@ from pytest_pveha.faults.maintenance import LRM
 from pytest_pveha.faults.process import RESTART
 from pytest_pveha.faults.repairs import Repair, Repairs, note_repair
 from pytest_pveha.handles import leftovers, system
-from pytest_pveha.observe import configuration
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, Met, wait_until
 from pytest_pveha.observe.ha import PASSING, all_online, nobody_moves
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.observe.people import as_people_left_it, settings_as_left
 from pytest_pveha.observe.quorum import divided
-from pytest_pveha.observe.settings import (
+from pytest_pveha.observe.state import configuration
+from pytest_pveha.observe.state.attribution import as_people_left_it, settings_as_left
+from pytest_pveha.observe.state.settings import (
     BETWEEN,
     NOTHING,
     UNKNOWN,
@@ -30,7 +30,7 @@ from pytest_pveha.observe.settings import (
     on_the_nodes,
     ours_in,
 )
-from pytest_pveha.observe.snapshot import (
+from pytest_pveha.observe.state.snapshot import (
     Snapshot,
     by_others,
     closer,

@@ -16,8 +16,8 @@ from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.ceph_map import ASK
 from pytest_pveha.observe.condition import Condition
 from pytest_pveha.observe.observer import READ, Observer, View
-from pytest_pveha.observe.polling import EVERY, Turns
-from pytest_pveha.observe.streaks import Streaks
+from pytest_pveha.observe.watchers.polling import EVERY, Turns
+from pytest_pveha.observe.watchers.streaks import Streaks
 
 PATIENCE = 4.0
 """Seconds for an answer: a dead node must not delay the others."""

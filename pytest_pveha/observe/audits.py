@@ -10,15 +10,15 @@ from dataclasses import dataclass, field
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import CantTell, NotMet, SiteError
 from pytest_pveha.handles.node import JournalLine, Node, Processes
-from pytest_pveha.observe import configuration, settings
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.ha import quorum_whole
 from pytest_pveha.observe.journals import Journals
 from pytest_pveha.observe.news import HEADLINES, Expected, scan
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.observe.people import settings_as_left
-from pytest_pveha.observe.snapshot import Snapshot
+from pytest_pveha.observe.state import configuration, settings
+from pytest_pveha.observe.state.attribution import settings_as_left
+from pytest_pveha.observe.state.snapshot import Snapshot
 
 STARTS, PAUSE = 120.0, 5.0
 """Seconds that a node may need after its boot until all its units run; seconds between two looks until then."""

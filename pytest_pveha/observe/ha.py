@@ -14,7 +14,7 @@ from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.clocks import wrong_clock
 from pytest_pveha.observe.condition import Condition, each_of
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.observe.witness import PATIENCE
+from pytest_pveha.observe.watchers.witness import PATIENCE
 
 REREAD = 30 * SECOND
 """Nanoseconds after which a journal is read again for why a guest does not start. The LRM tries every ten seconds."""

@@ -12,7 +12,7 @@ from pytest_pveha.observe.clocks import wrong_clock
 from pytest_pveha.observe.condition import Condition
 from pytest_pveha.observe.ha import under_way
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.observe.snapshot import Snapshot
+from pytest_pveha.observe.state.snapshot import Snapshot
 
 
 def emptied(node: Node) -> Condition:

@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from typing import Any, Final
 
 from pytest_pveha.comparison.changes import updates
-from pytest_pveha.observe.configuration import POOL, Configured, changes
+from pytest_pveha.observe.state.configuration import POOL, Configured, changes
 
 _FILES: Final = ("corosync.conf", "ceph.conf", "datacenter.cfg", "storage.cfg", "replication.cfg")
 _HA: Final = ("HA resource ", "HA rule ", "HA group ")

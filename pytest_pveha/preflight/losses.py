@@ -6,8 +6,8 @@ from collections.abc import Iterable, Iterator
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Reach
-from pytest_pveha.faults.interlock import SiteSurvey, objections
-from pytest_pveha.faults.objections.survey import Terms
+from pytest_pveha.faults.safety.interlock import SiteSurvey, objections
+from pytest_pveha.faults.safety.objections.survey import Terms
 from pytest_pveha.inventory import Site as Inventory
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.preflight.answer import PreflightAnswer

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pytest_pveha.faults.dead_man import remembered
+from pytest_pveha.faults.safety.dead_man import remembered
 from pytest_pveha.handles.cluster_lease import lease_holder
 from pytest_pveha.handles.site import Site
 from pytest_pveha.healing import may_live

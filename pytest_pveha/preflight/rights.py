@@ -7,8 +7,8 @@ from functools import partial
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Reach
-from pytest_pveha.faults.objections.ourselves import AGENT_ASKED, AGENT_USED, lacking, needs
 from pytest_pveha.faults.restore_allowed import not_restorable
+from pytest_pveha.faults.safety.objections.ourselves import AGENT_ASKED, AGENT_USED, lacking, needs
 from pytest_pveha.handles.access import Right
 from pytest_pveha.handles.backups import Backups, unseen
 from pytest_pveha.handles.guest import Guest

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pytest_pveha.faults.objections.ourselves import WHAT_FOR
+from pytest_pveha.faults.safety.objections.ourselves import WHAT_FOR
 
 TOKEN = "pveha@pve!run"
 """The token that the commands make."""

@@ -13,9 +13,9 @@ from pytest_pveha.observe.clocks import wrong_clock
 from pytest_pveha.observe.ha import quorum_whole
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.quorum import links_down
-from pytest_pveha.observe.sampler import Probe, asked_once
-from pytest_pveha.observe.slow_probes import slow_probes
-from pytest_pveha.observe.streaks import PLAINLY
+from pytest_pveha.observe.watchers.sampler import Probe, asked_once
+from pytest_pveha.observe.watchers.slow_probes import slow_probes
+from pytest_pveha.observe.watchers.streaks import PLAINLY
 from pytest_pveha.readiness.check import check, check_of_nodes
 
 CLOCK = 1.0

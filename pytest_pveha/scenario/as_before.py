@@ -7,12 +7,12 @@ from contextlib import suppress
 
 from pytest_pveha.errors import CantTell, NotMet, SiteError
 from pytest_pveha.handles.guest import Guest, Guests
-from pytest_pveha.observe import same_guest
 from pytest_pveha.observe.answer import Answer, cant_tell, no, together
 from pytest_pveha.observe.audits import Scene
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.snapshot import Snapshot
+from pytest_pveha.observe.state import same_guest
+from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.readiness.again import EVERY, Again
 from pytest_pveha.scenario.returned_nodes import SameNodes
 

@@ -8,7 +8,7 @@ import socket
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import PvehaError, SiteBusy, SiteDirty, SiteError
-from pytest_pveha.faults.dead_man import remembered
+from pytest_pveha.faults.safety.dead_man import remembered
 from pytest_pveha.handles.cluster_lease import RUNS_FOR, ClusterLease
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import Site as Inventory

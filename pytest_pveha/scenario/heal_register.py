@@ -7,10 +7,10 @@ from collections.abc import Callable
 
 from pytest_pveha import __version__, supervisor
 from pytest_pveha.errors import Unrecorded
-from pytest_pveha.faults.dead_man import Keeping
-from pytest_pveha.faults.session import tell_fired
+from pytest_pveha.faults.safety.dead_man import Keeping
+from pytest_pveha.faults.safety.session import tell_fired
 from pytest_pveha.inventory import Site as Inventory
-from pytest_pveha.observe.snapshot import Snapshot
+from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.record.open_runs import OpenRuns, open_faults
 from pytest_pveha.record.operator_questions import Question, Said
 from pytest_pveha.scenario.run_journal import RunJournal

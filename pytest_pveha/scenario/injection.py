@@ -7,22 +7,22 @@ from contextlib import ExitStack, contextmanager, suppress
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import CantTell, HarmSeen, NotMet, SiteError, WrongMachine
-from pytest_pveha.faults.dead_man import GRACE, Keeping
 from pytest_pveha.faults.fault import Fault, Reach
-from pytest_pveha.faults.interlock import SiteSurvey
 from pytest_pveha.faults.process import ServiceStopped
-from pytest_pveha.faults.session import Session
+from pytest_pveha.faults.safety.dead_man import GRACE, Keeping
+from pytest_pveha.faults.safety.interlock import SiteSurvey
+from pytest_pveha.faults.safety.session import Session
 from pytest_pveha.faults.verbs import TRIAL_GRACE, TRIAL_LIMIT
 from pytest_pveha.handles import corosync
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.observe import ceph
-from pytest_pveha.observe.bmc_log import BmcLogs
 from pytest_pveha.observe.condition import wait_until
-from pytest_pveha.observe.explained import Explained
 from pytest_pveha.observe.ha import guarding, led_by, quorum_whole
 from pytest_pveha.observe.journals import Journals
-from pytest_pveha.observe.milestones import note_fences
 from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.watchers.bmc_log import BmcLogs
+from pytest_pveha.observe.watchers.explained import Explained
+from pytest_pveha.observe.watchers.milestones import note_fences
 from pytest_pveha.scenario.watch import Watch
 
 CUTS = frozenset({"network", "quorum"})
@@ -96,7 +96,7 @@ class Injection:
         grace: float = GRACE,
         trial: Callable[[str], Fault] | None = None,
     ) -> Iterator[None]:
-        """While open, the fault is in force; see ``faults.session``.
+        """While open, the fault is in force; see ``faults.safety.session``.
 
         Args:
             make: returns the fault, given the tag that everything it leaves on nodes must carry.

@@ -7,7 +7,7 @@ from pytest_pveha.errors import PreflightRefused, UnsafeTarget
 from pytest_pveha.faults.fault import Fault, Reach
 from pytest_pveha.inventory import Site as Inventory
 from pytest_pveha.inventory import consent_refusal
-from pytest_pveha.observe.snapshot import Snapshot
+from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.stop_requests import WINDOW_END, time_for_tests
 

@@ -20,7 +20,7 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import Site as Inventory
 from pytest_pveha.inventory import consent_refusals, node_digest
 from pytest_pveha.observe.observer import READ
-from pytest_pveha.observe.snapshot import Snapshot
+from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.permission import UNSAID
 from pytest_pveha.scenario.roles import Cast, Hits, cast_side, leaders

@@ -23,26 +23,25 @@ from pytest_pveha.errors import (
     Unrecorded,
     UnsafeTarget,
 )
-from pytest_pveha.faults.dead_man import Keeping
 from pytest_pveha.faults.fault import Fault, Reach
-from pytest_pveha.faults.interlock import SiteSurvey, interlock, losses
-from pytest_pveha.faults.objections.manager import BUSY
-from pytest_pveha.faults.objections.survey import Terms
+from pytest_pveha.faults.safety.dead_man import Keeping
+from pytest_pveha.faults.safety.interlock import SiteSurvey, interlock, losses
+from pytest_pveha.faults.safety.objections.manager import BUSY
+from pytest_pveha.faults.safety.objections.survey import Terms
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.rack_operator import call
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import Site as Inventory
 from pytest_pveha.judge.verdict import Verdict
-from pytest_pveha.observe import configuration, software
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.ha import PASSING, all_known, nobody_moves
-from pytest_pveha.observe.new_addresses import Addresses
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.observe.people import as_people_left_it, moved, settings_as_left
 from pytest_pveha.observe.questions import Contact, Terminal
-from pytest_pveha.observe.settings import changed
-from pytest_pveha.observe.snapshot import (
+from pytest_pveha.observe.state import configuration, software
+from pytest_pveha.observe.state.attribution import as_people_left_it, moved, settings_as_left
+from pytest_pveha.observe.state.settings import changed
+from pytest_pveha.observe.state.snapshot import (
     Snapshot,
     by_others,
     differences,
@@ -51,6 +50,7 @@ from pytest_pveha.observe.snapshot import (
     take,
     with_settings,
 )
+from pytest_pveha.observe.watchers.new_addresses import Addresses
 from pytest_pveha.readiness.check import Finding
 from pytest_pveha.readiness.checks import run_checks
 from pytest_pveha.record.healer import take as take_lease

@@ -8,10 +8,10 @@ from typing import Any, TypeVar
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import CantTell, EvidenceError, HealFailed, NotMet, NotThere, SiteError
-from pytest_pveha.faults.dead_man import Keeping
 from pytest_pveha.faults.fault import Fault, Reach
-from pytest_pveha.faults.interlock import SiteSurvey
-from pytest_pveha.faults.session import Register, Session
+from pytest_pveha.faults.safety.dead_man import Keeping
+from pytest_pveha.faults.safety.interlock import SiteSurvey
+from pytest_pveha.faults.safety.session import Register, Session
 from pytest_pveha.faults.site_as_found import heal_site
 from pytest_pveha.handles import corosync
 from pytest_pveha.handles.guest import Guest, Guests, Nodes
@@ -23,19 +23,19 @@ from pytest_pveha.judge import Measure, violations
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.arbiters import MonWitness
 from pytest_pveha.observe.audits import Audit, Scene, asked, audit
-from pytest_pveha.observe.canary_writes import Ledger
-from pytest_pveha.observe.ceph_witness import CephWitness
 from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.copies import RestoredCopy, keep_apart
 from pytest_pveha.observe.fence_paths import survey
-from pytest_pveha.observe.guest_ends import note_guest_ends
-from pytest_pveha.observe.new_addresses import Addresses
 from pytest_pveha.observe.news import expected
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.reachable import answering
 from pytest_pveha.observe.room_latency import measure
-from pytest_pveha.observe.snapshot import Snapshot
-from pytest_pveha.observe.witness import Witness
+from pytest_pveha.observe.state.snapshot import Snapshot
+from pytest_pveha.observe.watchers.canary_writes import Ledger
+from pytest_pveha.observe.watchers.ceph_witness import CephWitness
+from pytest_pveha.observe.watchers.guest_ends import note_guest_ends
+from pytest_pveha.observe.watchers.new_addresses import Addresses
+from pytest_pveha.observe.watchers.witness import Witness
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.scenario.as_before import AsBefore
 from pytest_pveha.scenario.claims import Claims

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pytest_pveha.clock import Deadline, LiveClock
 from pytest_pveha.errors import SiteError
-from pytest_pveha.faults.dead_man import STOP, STORE
+from pytest_pveha.faults.safety.dead_man import STOP, STORE
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import Site as Inventory
 from pytest_pveha.record.lease import Lease

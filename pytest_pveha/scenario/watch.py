@@ -17,18 +17,18 @@ from pytest_pveha.judge.measures.writes import mean_of, write_ratio
 from pytest_pveha.observe.answer import Answer, cant_tell, no, together, yes
 from pytest_pveha.observe.arbiters import MonWitness
 from pytest_pveha.observe.audits import CLUSTER
-from pytest_pveha.observe.canary_writes import Ledger
-from pytest_pveha.observe.ceph_witness import CephWitness
-from pytest_pveha.observe.cluster_tasks import ClusterTasks, work_under_way
-from pytest_pveha.observe.guest_processes import GuestProcesses
-from pytest_pveha.observe.new_addresses import Addresses, NewAddresses
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.observe.sampler import Probe
-from pytest_pveha.observe.sampling import sampler
-from pytest_pveha.observe.slow_probes import SlowProbes, slow_probes
-from pytest_pveha.observe.snapshot import Snapshot
-from pytest_pveha.observe.vm_counters import VmCounters
-from pytest_pveha.observe.witness import Witness
+from pytest_pveha.observe.state.snapshot import Snapshot
+from pytest_pveha.observe.watchers.canary_writes import Ledger
+from pytest_pveha.observe.watchers.ceph_witness import CephWitness
+from pytest_pveha.observe.watchers.cluster_tasks import ClusterTasks, work_under_way
+from pytest_pveha.observe.watchers.guest_processes import GuestProcesses
+from pytest_pveha.observe.watchers.new_addresses import Addresses, NewAddresses
+from pytest_pveha.observe.watchers.sampler import Probe
+from pytest_pveha.observe.watchers.sampler_process import sampler
+from pytest_pveha.observe.watchers.slow_probes import SlowProbes, slow_probes
+from pytest_pveha.observe.watchers.vm_counters import VmCounters
+from pytest_pveha.observe.watchers.witness import Witness
 from pytest_pveha.scenario.answer_times import AnswerTimes
 from pytest_pveha.scenario.objectives import Objectives
 

@@ -9,7 +9,7 @@ from cli_kit import Realish, Shell
 from real_style import write
 
 from pytest_pveha.clock import LiveClock
-from pytest_pveha.faults.dead_man import Keeping
+from pytest_pveha.faults.safety.dead_man import Keeping
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.inventory import load
 from pytest_pveha.record.operator_questions import Desk, Question, Said, login

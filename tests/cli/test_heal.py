@@ -17,7 +17,7 @@ from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.inventory import load
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.snapshot import take, with_settings
+from pytest_pveha.observe.state.snapshot import take, with_settings
 from pytest_pveha.record.journal import Journal, read
 from pytest_pveha.record.open_runs import open_runs
 from pytest_pveha.simulator_process import attach, start

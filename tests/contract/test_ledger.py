@@ -21,8 +21,8 @@ from pytest_pveha.handles.canary import MARK, TAG, Canary, WriterStatus, nanosec
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.judge.measures import writes
 from pytest_pveha.judge.records import Fault, TestFacts
-from pytest_pveha.observe import canary_writes
-from pytest_pveha.observe.canary_writes import Ledger
+from pytest_pveha.observe.watchers import canary_writes
+from pytest_pveha.observe.watchers.canary_writes import Ledger
 
 CLOCK = LiveClock()
 RUN = "0a1b2c3d"

@@ -17,7 +17,7 @@ from whole_run import ROOT, Outcome, Place
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteBusy
-from pytest_pveha.faults.dead_man import STORE, Keeping, ask_to_stop, remembered
+from pytest_pveha.faults.safety.dead_man import STORE, Keeping, ask_to_stop, remembered
 from pytest_pveha.handles.cluster_lease import ClusterLease, break_lease, lease_holder, seconds_left
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.site import Site

@@ -8,8 +8,8 @@ import sys
 from pathlib import Path
 
 from pytest_pveha.clock import LiveClock
-from pytest_pveha.faults.dead_man import Keeping
 from pytest_pveha.faults.fault import DeadMan, Undo
+from pytest_pveha.faults.safety.dead_man import Keeping
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.shell import into, quote
 from pytest_pveha.inventory import load

@@ -30,8 +30,8 @@ from typing import Any
 from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.judge.outages import Outage, outages
 from pytest_pveha.judge.records import Streak
-from pytest_pveha.observe.sampler import FAST, Probe
-from pytest_pveha.observe.sampling import FIRST, SamplerProcess
+from pytest_pveha.observe.watchers.sampler import FAST, Probe
+from pytest_pveha.observe.watchers.sampler_process import FIRST, SamplerProcess
 
 PORT = 4711
 SHORTEST, LONGEST = 0.2, 5.0
@@ -185,8 +185,8 @@ class Recorded(SamplerProcess):
 
 def sample(lateness: Path) -> int:
     """What the sampler's process does, with its lateness in that file at the end."""
-    from pytest_pveha.observe import sampling
-    from pytest_pveha.observe.sampler import Sampler
+    from pytest_pveha.observe.watchers import sampler_process
+    from pytest_pveha.observe.watchers.sampler import Sampler
 
     late = array("q")
     hear = Sampler._heard
@@ -196,7 +196,7 @@ def sample(lateness: Path) -> int:
         hear(self, question, *out)
 
     Sampler._heard = heard  # type: ignore[method-assign,assignment]
-    code = sampling.main()
+    code = sampler_process.main()
     lateness.write_bytes(late.tobytes())
     return code
 

@@ -20,8 +20,8 @@ from pytest_pveha.handles.agent import Agent
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.judge.measures import writes
 from pytest_pveha.judge.records import Fault, TestFacts
-from pytest_pveha.observe import canary_writes
-from pytest_pveha.observe.canary_writes import Ledger
+from pytest_pveha.observe.watchers import canary_writes
+from pytest_pveha.observe.watchers.canary_writes import Ledger
 
 REAL = [pytest.mark.daemons, needs("qemu-system-x86_64", "busybox", "cpio", "mke2fs", "apt-get")]
 

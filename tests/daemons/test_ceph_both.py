@@ -31,9 +31,9 @@ from pytest_pveha.handles.shell import quote
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe import ceph, ceph_map
 from pytest_pveha.observe.ceph_prediction import Prediction, without
-from pytest_pveha.observe.ceph_witness import CephWitness
 from pytest_pveha.observe.condition import Condition, ask
 from pytest_pveha.observe.observer import Observer, View
+from pytest_pveha.observe.watchers.ceph_witness import CephWitness
 from pytest_pveha.sim.servers.programs import run_program
 from pytest_pveha.sim.spec import SiteSpec
 from pytest_pveha.sim.timeline import Timeline

@@ -15,8 +15,8 @@ from worlds import booted_anew, embedded_site
 
 from pytest_pveha.clock import SECOND, Deadline, LiveClock
 from pytest_pveha.errors import PreflightRefused
-from pytest_pveha.faults.dead_man import Keeping, remembered
 from pytest_pveha.faults.fault import DeadMan, Undo
+from pytest_pveha.faults.safety.dead_man import Keeping, remembered
 from pytest_pveha.handles import leftovers
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.node import Node

@@ -21,8 +21,8 @@ from pytest_pveha.judge.outages import Outage, outages
 from pytest_pveha.judge.records import Fault, Seen, Streak, TestFacts
 from pytest_pveha.observe import life
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.sampler import Probe
-from pytest_pveha.observe.sampling import SamplerProcess
+from pytest_pveha.observe.watchers.sampler import Probe
+from pytest_pveha.observe.watchers.sampler_process import SamplerProcess
 
 pytestmark = [pytest.mark.daemons, needs("qemu-system-x86_64", "busybox", "cpio", "sshd", "ssh-keygen", "apt-get")]
 

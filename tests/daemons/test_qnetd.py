@@ -18,7 +18,7 @@ from pytest_pveha.judge.measures import quorum as quorum_measures
 from pytest_pveha.judge.records import gather
 from pytest_pveha.observe import quorum
 from pytest_pveha.observe.observer import Observer, View
-from pytest_pveha.observe.witness import Witness
+from pytest_pveha.observe.watchers.witness import Witness
 from tests.unit.journal_builder import TEST, Entry, accepted_run, chained, fault
 
 pytestmark = [

@@ -18,7 +18,6 @@ from refusing import Meanwhile, Wish, by_hand, cut, nothing, partition, raised_i
 from pytest_pveha.errors import PreflightRefused, SiteDirty, UnsafeTarget
 from pytest_pveha.faults.bonds import BondMemberLoss
 from pytest_pveha.faults.crash import DaemonKilled, KernelCrash
-from pytest_pveha.faults.dead_man import Keeping
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.guest import BridgeDown, GuestKilled, GuestMoved
 from pytest_pveha.faults.maintenance import Maintenance
@@ -27,6 +26,7 @@ from pytest_pveha.faults.peer_power_cut import PowerCutByPeer
 from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.faults.pulled_cords import CordPulled
 from pytest_pveha.faults.rooms import FeedCut, RoomCut, SwitchLoss
+from pytest_pveha.faults.safety.dead_man import Keeping
 from pytest_pveha.faults.shutdown import CleanReboot
 from pytest_pveha.faults.storage import StorageCut
 from pytest_pveha.handles.guest import Guest, Nodes

@@ -31,8 +31,8 @@ from refusing import (
 from pytest_pveha.errors import PreflightRefused, ProtocolError
 from pytest_pveha.faults.catalogue import Faults
 from pytest_pveha.faults.fault import Reach
-from pytest_pveha.faults.interlock import RULES, SiteSurvey
 from pytest_pveha.faults.network import cut_links
+from pytest_pveha.faults.safety.interlock import RULES, SiteSurvey
 from pytest_pveha.handles.ceph.daemon import OsdDaemon
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node

@@ -14,7 +14,7 @@ from refusing import Meanwhile, Refused, Unfit, Wish, by_hand, cut, refuses, typ
 
 from pytest_pveha.faults.catalogue import Faults
 from pytest_pveha.faults.fault import QuorumLoss, Reach, Restoring
-from pytest_pveha.faults.interlock import RULES
+from pytest_pveha.faults.safety.interlock import RULES
 from pytest_pveha.handles.site import Site
 from tests.mutants import test_planted_defects as defects
 from tests.mutants.test_refusals import REFUSED, restored

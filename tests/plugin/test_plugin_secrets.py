@@ -87,7 +87,7 @@ def test_forced_error_in_a_helper(run, site, nodes, monkeypatch):
 @pytest.mark.readiness
 def test_forced_error_beside_a_dead_man(run, site, nodes, monkeypatch):
     """A node is told how to switch another one on, BMC password and all; then it fails with that in its frames."""
-    from pytest_pveha.faults.dead_man import Keeping
+    from pytest_pveha.faults.safety.dead_man import Keeping
     from pytest_pveha.faults.power import PowerCut
 
     keeping = Keeping(site, "0badcafe")
@@ -123,7 +123,7 @@ def test_forced_error_beside_outlets(run, site, nodes, monkeypatch):
     """A node is told how to switch outlets on, login and all; then it fails with that in its frames."""
     from dataclasses import replace
     from pytest_pveha.faults.fault import DeadMan
-    from pytest_pveha.faults.dead_man import Keeping
+    from pytest_pveha.faults.safety.dead_man import Keeping
     from pytest_pveha.faults.mains import MainsCut
 
     keeping = Keeping(site, "0badcafe")

@@ -9,10 +9,10 @@ import pytest
 from site_kit import site
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.faults.objections.manager import SETTLED
+from pytest_pveha.faults.safety.objections.manager import SETTLED
 from pytest_pveha.observe import ha, upkeep
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.snapshot import outline, take
+from pytest_pveha.observe.state.snapshot import outline, take
 from pytest_pveha.wire.bmc import PowerCommand
 
 OPEN = Path("/proc/self/fd")

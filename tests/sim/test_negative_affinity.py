@@ -10,7 +10,7 @@ from known_site import KnownSite
 
 from pytest_pveha.describe import guest_blocks, simulated_copy
 from pytest_pveha.faults.fault import Reach
-from pytest_pveha.faults.objections.guests import memory
+from pytest_pveha.faults.safety.objections.guests import memory
 from pytest_pveha.handles.cluster import Cluster, GuestRow, Rules
 from pytest_pveha.handles.guest import Guests, Nodes
 from pytest_pveha.handles.ha_homes import homes, rightful, strangers

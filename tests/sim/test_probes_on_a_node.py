@@ -14,8 +14,8 @@ from pytest_pveha.handles import configuration
 from pytest_pveha.handles.agent import AgentAway, Container
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node
-from pytest_pveha.observe.agents import PATIENCE
-from pytest_pveha.observe.configuration import changes
+from pytest_pveha.observe.state.configuration import changes
+from pytest_pveha.observe.watchers.agents import PATIENCE
 from pytest_pveha.wire.ssh import CommandResult, Ssh
 
 CLOCK = LiveClock()

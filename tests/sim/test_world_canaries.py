@@ -19,7 +19,7 @@ from pytest_pveha.handles.canary import PROGRAM, TAG, Write, parse
 from pytest_pveha.handles.guest import Guest as Canary
 from pytest_pveha.judge.measures import writes
 from pytest_pveha.judge.records import Fault, TestFacts
-from pytest_pveha.observe.canary_writes import Pace, Reader
+from pytest_pveha.observe.watchers.canary_writes import Pace, Reader
 from pytest_pveha.sim.servers.api_routes import ApiError, Call, find
 from pytest_pveha.sim.servers.facts import Facts
 from pytest_pveha.sim.world.canaries import MARK

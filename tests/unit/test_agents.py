@@ -13,11 +13,11 @@ import pytest
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, Unreachable
 from pytest_pveha.handles.agent import AgentAway
 from pytest_pveha.handles.guest import Guest, Guests
-from pytest_pveha.observe import applications
-from pytest_pveha.observe.agents import EVERY
 from pytest_pveha.observe.guest_answers import GuestAnswers
 from pytest_pveha.observe.ha import answering
-from pytest_pveha.observe.slow_probes import SlowProbes, slow_probes
+from pytest_pveha.observe.watchers import applications
+from pytest_pveha.observe.watchers.agents import EVERY
+from pytest_pveha.observe.watchers.slow_probes import SlowProbes, slow_probes
 
 SECOND = 1_000_000_000
 

@@ -15,8 +15,8 @@ import pytest
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.handles.application import Host, Page
-from pytest_pveha.observe import applications
-from pytest_pveha.observe.applications import EchoProbe, PageProbe
+from pytest_pveha.observe.watchers import applications
+from pytest_pveha.observe.watchers.applications import EchoProbe, PageProbe
 from pytest_pveha.sim.servers.certs import Authority
 
 OBSERVER: Any = SimpleNamespace(site=SimpleNamespace(clock=LiveClock()))

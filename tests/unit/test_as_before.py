@@ -7,8 +7,8 @@ import pytest
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.handles.guest import Guest, Guests
 from pytest_pveha.observe.answer import cant_tell, no, yes
-from pytest_pveha.observe.same_guest import Marks
-from pytest_pveha.observe.snapshot import Snapshot
+from pytest_pveha.observe.state.same_guest import Marks
+from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.scenario import as_before
 
 HOME = {"vm:101": "n1", "vm:102": "n1"}

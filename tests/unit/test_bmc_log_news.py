@@ -10,8 +10,8 @@ from pytest_pveha.clock import Deadline, Instant
 from pytest_pveha.errors import Unreachable
 from pytest_pveha.handles.bmc import SelEntry
 from pytest_pveha.handles.node import Node
-from pytest_pveha.observe.bmc_log import BmcLogs
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.watchers.bmc_log import BmcLogs
 
 OLD = SelEntry("1", 100.0, "watchdog reset", "Watchdog 2", "an earlier one")
 RESET = SelEntry("2", 200.0, "watchdog reset", "Watchdog 2", "asserted")

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.handles.cluster import RecentTask
-from pytest_pveha.observe.cluster_tasks import ClusterTasks
+from pytest_pveha.observe.watchers.cluster_tasks import ClusterTasks
 
 LOG = (
     "starting migration of VM 101 to node 'n2'",

@@ -19,9 +19,10 @@ from pytest_pveha.handles.configuration import MOUNTED, OTHER, RUNS, SAME, Write
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell_reading import Answers, Reading
-from pytest_pveha.observe import audits, configuration
-from pytest_pveha.observe.configuration import Change, changes, compare, unread
+from pytest_pveha.observe import audits
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.state import configuration
+from pytest_pveha.observe.state.configuration import Change, changes, compare, unread
 from pytest_pveha.wire.ssh import CommandResult
 
 GUEST = """/etc/pve/nodes/{node}/qemu-server/101.conf:#notes

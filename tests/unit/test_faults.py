@@ -19,7 +19,6 @@ from pytest_pveha.faults.bonds import BondMemberLoss
 from pytest_pveha.faults.catalogue import FAULTS, Faults, from_plan
 from pytest_pveha.faults.ceph import CephNetworkCut, NooutSet, OsdKilled, OsdLost
 from pytest_pveha.faults.crash import DaemonKilled, DaemonsFrozen, KernelCrash
-from pytest_pveha.faults.dead_man import Armed, Keeping
 from pytest_pveha.faults.fault import Danger, Fault, Reach, params, planned
 from pytest_pveha.faults.guest import BridgeDown, GuestKilled, GuestMoved
 from pytest_pveha.faults.mains import MainsCut
@@ -30,7 +29,8 @@ from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.faults.process import ServiceRestarted, ServiceStopped
 from pytest_pveha.faults.pulled_cords import CordPulled
 from pytest_pveha.faults.rooms import FeedCut, RoomCut, RoomPowerCut, SwitchLoss
-from pytest_pveha.faults.session import _arm, _tell_how_few
+from pytest_pveha.faults.safety.dead_man import Armed, Keeping
+from pytest_pveha.faults.safety.session import _arm, _tell_how_few
 from pytest_pveha.faults.shutdown import CleanPowerOff, CleanReboot
 from pytest_pveha.faults.storage import StorageCut
 from pytest_pveha.faults.switches import SwitchPulled

@@ -17,7 +17,7 @@ from hypothesis import strategies as st
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import SiteError
-from pytest_pveha.faults.dead_man import remembered
+from pytest_pveha.faults.safety.dead_man import remembered
 from pytest_pveha.handles import leftovers
 from pytest_pveha.handles.cluster_lease import UNKNOWN, Holder, lease_holder
 from pytest_pveha.handles.guest import Nodes

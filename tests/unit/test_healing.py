@@ -11,7 +11,7 @@ import pytest
 
 from pytest_pveha import healing
 from pytest_pveha.errors import SiteBusy
-from pytest_pveha.faults.dead_man import Kept
+from pytest_pveha.faults.safety.dead_man import Kept
 from pytest_pveha.handles.cluster_lease import Holder
 
 HERE = Path("/nowhere/20260102T030405Z-0a0a0a0a")

@@ -15,12 +15,12 @@ from known_site import KnownSite, replace
 
 from pytest_pveha.errors import PreflightRefused, Unreachable
 from pytest_pveha.faults.fault import Act, CephLoss, GuestLoss, QuorumLoss, Reach, Restoring
-from pytest_pveha.faults.interlock import interlock, losses, objections
-from pytest_pveha.faults.objections.backups import Source
-from pytest_pveha.faults.objections.data import CephState
-from pytest_pveha.faults.objections.manager import busy
-from pytest_pveha.faults.objections.ourselves import needs
-from pytest_pveha.faults.objections.words import target
+from pytest_pveha.faults.safety.interlock import interlock, losses, objections
+from pytest_pveha.faults.safety.objections.backups import Source
+from pytest_pveha.faults.safety.objections.data import CephState
+from pytest_pveha.faults.safety.objections.manager import busy
+from pytest_pveha.faults.safety.objections.ourselves import needs
+from pytest_pveha.faults.safety.objections.words import target
 from pytest_pveha.handles.cluster import GuestRow, RunningTask, Totem
 from pytest_pveha.handles.node import ClockOffset, Votes
 from pytest_pveha.observe.ceph_prediction import Prediction

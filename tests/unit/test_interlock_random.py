@@ -13,11 +13,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 from known_site import KnownSite, replace
 
-from pytest_pveha.faults import interlock
 from pytest_pveha.faults.fault import Act, CephLoss, GuestLoss, QuorumLoss, Reach, Restoring
-from pytest_pveha.faults.interlock import objections
-from pytest_pveha.faults.objections.backups import NEARFULL, Source
-from pytest_pveha.faults.objections.manager import SETTLED
+from pytest_pveha.faults.safety import interlock
+from pytest_pveha.faults.safety.interlock import objections
+from pytest_pveha.faults.safety.objections.backups import NEARFULL, Source
+from pytest_pveha.faults.safety.objections.manager import SETTLED
 from pytest_pveha.handles.cluster import RunningTask, Totem
 from pytest_pveha.handles.node import ClockOffset, Votes
 from tests.unit.test_interlock import CEPH, GIB, HEALTHY, MINE, ONE, TWO, all_say, guest, table

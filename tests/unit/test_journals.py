@@ -13,10 +13,10 @@ from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.logs import whole_journal
 from pytest_pveha.handles.node import JournalLine, Node
-from pytest_pveha.observe.explained import RESETS, SETTLES, Explained
 from pytest_pveha.observe.journals import Journals
 from pytest_pveha.observe.news import Expected, expected
 from pytest_pveha.observe.observer import Observer, View
+from pytest_pveha.observe.watchers.explained import RESETS, SETTLES, Explained
 from pytest_pveha.wire.ssh import CommandResult, Ssh
 
 HINT = "Hint: You are currently not seeing messages from other users and the system.\n"

@@ -16,7 +16,7 @@ from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.errors import TimedOut, Unreachable
 from pytest_pveha.observe import reachable
 from pytest_pveha.observe.reachable import answering
-from pytest_pveha.observe.sampler import Probe, Sampler
+from pytest_pveha.observe.watchers.sampler import Probe, Sampler
 from pytest_pveha.wire import name_lookup
 from pytest_pveha.wire.tcp import Address, Hold
 

@@ -11,7 +11,7 @@ from pytest_pveha.clock import LiveClock
 from pytest_pveha.observe.audits import CLUSTER, Scene, asked
 from pytest_pveha.observe.journals import Journals
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.snapshot import Snapshot
+from pytest_pveha.observe.state.snapshot import Snapshot
 
 FOUND = Snapshot(
     "c", True, {"n1": "online"}, {}, {"vm:101": "running@n1", "vm:102": "running@n1"}, {}, wanted={"vm:101": "started"}

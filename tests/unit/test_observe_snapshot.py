@@ -12,10 +12,10 @@ from test_observe_guests import Passing
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError, Unreachable
-from pytest_pveha.observe import snapshot
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.settings import changed
-from pytest_pveha.observe.snapshot import Snapshot, differences, patiently, surroundings
+from pytest_pveha.observe.state import snapshot
+from pytest_pveha.observe.state.settings import changed
+from pytest_pveha.observe.state.snapshot import Snapshot, differences, patiently, surroundings
 
 FOUND = Snapshot(
     cluster="c",

@@ -13,7 +13,7 @@ from pytest_pveha.handles.guest import Guests, Nodes
 from pytest_pveha.observe import ha, upkeep
 from pytest_pveha.observe.condition import Condition
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.snapshot import Snapshot
+from pytest_pveha.observe.state.snapshot import Snapshot
 
 LATER = 2**40
 """A stamp (epoch s) after any question of this test."""

@@ -11,10 +11,10 @@ import pytest
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.handles.cluster import RecentTask
 from pytest_pveha.handles.configuration import Write
-from pytest_pveha.observe import configuration
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.people import as_people_left_it, moved, settings_as_left
-from pytest_pveha.observe.snapshot import Snapshot
+from pytest_pveha.observe.state import configuration
+from pytest_pveha.observe.state.attribution import as_people_left_it, moved, settings_as_left
+from pytest_pveha.observe.state.snapshot import Snapshot
 
 FOUND = Snapshot(
     "c",

@@ -13,7 +13,7 @@ from pytest_pveha.faults.repairs import Repairs
 from pytest_pveha.faults.site_as_found import _request
 from pytest_pveha.handles.cluster import RunningTask
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.snapshot import Snapshot
+from pytest_pveha.observe.state.snapshot import Snapshot
 
 NOW = LiveClock().now()
 

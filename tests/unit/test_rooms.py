@@ -11,8 +11,8 @@ from known_site import replace
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.drivers.command import CommandPdu
 from pytest_pveha.faults import rooms
-from pytest_pveha.faults.interlock import objections
 from pytest_pveha.faults.rooms import FeedCut, RoomCut, RoomPowerCut, outward_only, unshared
+from pytest_pveha.faults.safety.interlock import objections
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.layout import DEVICE, Layout, Ways
 from pytest_pveha.handles.node import Node

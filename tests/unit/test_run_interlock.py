@@ -12,11 +12,11 @@ from known_site import replace
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PreflightRefused, UnsafeTarget
 from pytest_pveha.faults.fault import Act, QuorumLoss, Reach
-from pytest_pveha.faults.interlock import losses
 from pytest_pveha.faults.process import ServiceStopped
+from pytest_pveha.faults.safety.interlock import losses
 from pytest_pveha.faults.storage import StorageCut
 from pytest_pveha.inventory import Site as Inventory
-from pytest_pveha.observe.snapshot import Snapshot
+from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.scenario import permission as permission_module
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.permission import Permission

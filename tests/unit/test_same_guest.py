@@ -18,7 +18,7 @@ from pytest_pveha.errors import Unreachable
 from pytest_pveha.handles.application import Page
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.same_guest import Marks, compare, issued_to, read_marks, texts_of, unobserved
+from pytest_pveha.observe.state.same_guest import Marks, compare, issued_to, read_marks, texts_of, unobserved
 from pytest_pveha.wire.web_page import WebPage
 
 URL = "http://shop/"

@@ -12,7 +12,7 @@ import pytest
 from pytest_pveha.clock import SECOND, Deadline, Instant, LiveClock
 from pytest_pveha.errors import HarmSeen, SiteBusy, StopAsked, Unreachable
 from pytest_pveha.faults.fault import GuestLoss, QuorumLoss, Reach
-from pytest_pveha.faults.sentinel import Sentinel
+from pytest_pveha.faults.safety.sentinel import Sentinel
 from pytest_pveha.handles.ceph import CephStatus
 from pytest_pveha.handles.cluster import Exchange, GuestRow, Manager, Membership, RecentTask, Service
 from pytest_pveha.handles.guest import Guest, Guests, Nodes

@@ -10,7 +10,7 @@ from known_site import KnownSite
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import Inconclusive, PreflightRefused, ProtocolError
 from pytest_pveha.faults.fault import GuestLoss, Reach
-from pytest_pveha.faults.interlock import objections
+from pytest_pveha.faults.safety.interlock import objections
 from pytest_pveha.faults.storage import StorageCut
 from pytest_pveha.handles import replication, storages
 from pytest_pveha.handles.cluster import Totem

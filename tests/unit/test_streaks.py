@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from journal_builder import TEST, Entry, chained
 
 from pytest_pveha.judge.records import SECOND, gather
-from pytest_pveha.observe.streaks import Streaks
+from pytest_pveha.observe.watchers.streaks import Streaks
 from pytest_pveha.record.kinds import FIELDS
 
 EVERY = 2 * SECOND

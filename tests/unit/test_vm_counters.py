@@ -6,7 +6,7 @@ import pytest
 
 from pytest_pveha.clock import SECOND, Instant
 from pytest_pveha.handles.vm_counts import Counts
-from pytest_pveha.observe.vm_counters import VmCounters
+from pytest_pveha.observe.watchers.vm_counters import VmCounters
 
 IDLE = SimpleNamespace(wake=lambda: None, join=lambda: None)
 

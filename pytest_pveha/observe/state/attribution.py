@@ -9,9 +9,9 @@ from functools import cache, partial
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.power_offs import powered_off
-from pytest_pveha.observe import configuration, settings
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.observe.snapshot import Snapshot
+from pytest_pveha.observe.state import configuration, settings
+from pytest_pveha.observe.state.snapshot import Snapshot
 
 _MOVES = frozenset({"hamigrate"})
 """Tasks that ask HA to move a guest. HA's own moves have none, nor have ours (pve-ha-manager, API2/HA/Resources.pm)."""

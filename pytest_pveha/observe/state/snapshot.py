@@ -10,11 +10,11 @@ from pytest_pveha.errors import CantTell, SiteError
 from pytest_pveha.handles.cluster import NOBODY, Manager
 from pytest_pveha.handles.node import BOOT_ID, Node
 from pytest_pveha.handles.units import is_active
-from pytest_pveha.observe import configuration, settings
 from pytest_pveha.observe.answer import Answer, yes
 from pytest_pveha.observe.clocks import wrong_clock
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.state import configuration, settings
 from pytest_pveha.observe.storages import at_hand
 from pytest_pveha.record.journal import BY_OTHERS
 

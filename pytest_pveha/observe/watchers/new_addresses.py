@@ -15,9 +15,9 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.handles.port_probe import address_of
 from pytest_pveha.handles.services import Cards, is_mac
-from pytest_pveha.observe.guest_processes import GuestProcesses
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.reachable import answering
+from pytest_pveha.observe.watchers.guest_processes import GuestProcesses
 
 EVERY = 2 * SECOND
 """Nanoseconds between two checks for silent guests. A check only reads the probes' last answers."""

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from functools import cached_property
 
 from pytest_pveha.faults.fault import Reach
-from pytest_pveha.faults.objections.survey import CONFIG, Survey
-from pytest_pveha.faults.objections.words import listed
+from pytest_pveha.faults.safety.objections.survey import CONFIG, Survey
+from pytest_pveha.faults.safety.objections.words import listed
 from pytest_pveha.handles import corosync
 from pytest_pveha.handles.cluster import Totem
 from pytest_pveha.handles.node import VOTES, Votes

@@ -7,10 +7,10 @@ from typing import Protocol
 
 from pytest_pveha.clock import SECOND, Task
 from pytest_pveha.handles.guest import Guest
-from pytest_pveha.observe.agents import AgentProbe
-from pytest_pveha.observe.applications import EchoProbe, PageProbe
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.streaks import Streaks
+from pytest_pveha.observe.watchers.agents import AgentProbe
+from pytest_pveha.observe.watchers.applications import EchoProbe, PageProbe
+from pytest_pveha.observe.watchers.streaks import Streaks
 
 
 class SlowProbe(Protocol):

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Reach
-from pytest_pveha.faults.objections.survey import Survey, Terms
-from pytest_pveha.faults.objections.words import gib, listed
+from pytest_pveha.faults.safety.objections.survey import Survey, Terms
+from pytest_pveha.faults.safety.objections.words import gib, listed
 from pytest_pveha.handles.ceph.status import whole
 from pytest_pveha.observe.ceph_map import read, settled
 from pytest_pveha.observe.ceph_prediction import CephMap, Prediction, without

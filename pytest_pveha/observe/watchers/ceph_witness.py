@@ -10,11 +10,11 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ceph.status import CephStatus, whole
 from pytest_pveha.observe import ceph_map
-from pytest_pveha.observe.canary_writes import REBUILDING
 from pytest_pveha.observe.ceph import COPIES, LOST
 from pytest_pveha.observe.ceph_map import ASK, told_by
 from pytest_pveha.observe.observer import Observer, View
-from pytest_pveha.observe.streaks import Streaks
+from pytest_pveha.observe.watchers.canary_writes import REBUILDING
+from pytest_pveha.observe.watchers.streaks import Streaks
 
 EVERY = 2 * SECOND
 """Nanoseconds between two questions."""

@@ -14,8 +14,8 @@ from pytest_pveha.handles import corosync
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import PROCESSES, Node, Processes
 from pytest_pveha.observe.observer import Observer, View
-from pytest_pveha.observe.polling import EVERY, Turns
-from pytest_pveha.observe.streaks import Streaks
+from pytest_pveha.observe.watchers.polling import EVERY, Turns
+from pytest_pveha.observe.watchers.streaks import Streaks
 
 PATIENCE = 2.0
 """Seconds for each answer: a dead node must not delay the others."""

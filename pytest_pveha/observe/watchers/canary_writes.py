@@ -17,8 +17,8 @@ from pytest_pveha.handles.canary import PART, Canary, ProgramFailed, WriterStatu
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.observe.answer import Answer, cant_tell, no, together, yes
 from pytest_pveha.observe.condition import Condition, wait_until
-from pytest_pveha.observe.durable_writes import DurableWrites
 from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.watchers.durable_writes import DurableWrites
 
 CALM: Final = 60
 """Seconds between two readings of a canary while nothing is broken."""

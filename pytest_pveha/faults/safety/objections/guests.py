@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from functools import cached_property
 
 from pytest_pveha.faults.fault import Reach
-from pytest_pveha.faults.objections.survey import MEMORY_SHARE, Survey
-from pytest_pveha.faults.objections.words import gib, listed
+from pytest_pveha.faults.safety.objections.survey import MEMORY_SHARE, Survey
+from pytest_pveha.faults.safety.objections.words import gib, listed
 from pytest_pveha.handles import replication
 from pytest_pveha.handles.access import HOW
 from pytest_pveha.handles.cluster import GuestRow

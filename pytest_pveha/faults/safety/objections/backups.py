@@ -8,8 +8,8 @@ from functools import cached_property
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Reach
-from pytest_pveha.faults.objections.survey import Survey
-from pytest_pveha.faults.objections.words import gib
+from pytest_pveha.faults.safety.objections.survey import Survey
+from pytest_pveha.faults.safety.objections.words import gib
 
 NEARFULL = 0.85
 """Share of a storage above which Ceph calls it nearly full (mon_osd_nearfull_ratio). Other storages get no more."""

@@ -9,7 +9,7 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.streaks import Streaks
+from pytest_pveha.observe.watchers.streaks import Streaks
 
 EVERY = 2 * SECOND
 """Nanoseconds between two questions to one node."""

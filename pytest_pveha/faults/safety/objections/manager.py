@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from functools import cached_property
 
 from pytest_pveha.faults.fault import Reach
-from pytest_pveha.faults.objections.survey import Survey
-from pytest_pveha.faults.objections.words import listed
+from pytest_pveha.faults.safety.objections.survey import Survey
+from pytest_pveha.faults.safety.objections.words import listed
 from pytest_pveha.handles.cluster import NOBODY, Manager, RunningTask
 from pytest_pveha.handles.node import ClockOffset
 from pytest_pveha.handles.units import bare

@@ -12,8 +12,8 @@ from dataclasses import replace
 
 from pytest_pveha.errors import PreflightRefused, SiteError
 from pytest_pveha.faults.fault import Reach
-from pytest_pveha.faults.objections import backups, data, guests, manager, ourselves, votes
-from pytest_pveha.faults.objections.words import listed, target
+from pytest_pveha.faults.safety.objections import backups, data, guests, manager, ourselves, votes
+from pytest_pveha.faults.safety.objections.words import listed, target
 
 
 class SiteSurvey(

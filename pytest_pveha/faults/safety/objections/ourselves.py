@@ -9,9 +9,9 @@ from ipaddress import ip_address
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Reach
-from pytest_pveha.faults.objections.guests import hit
-from pytest_pveha.faults.objections.survey import Survey
-from pytest_pveha.faults.objections.words import listed
+from pytest_pveha.faults.safety.objections.guests import hit
+from pytest_pveha.faults.safety.objections.survey import Survey
+from pytest_pveha.faults.safety.objections.words import listed
 from pytest_pveha.handles.access import HOW
 from pytest_pveha.handles.cluster import GuestRow
 from pytest_pveha.handles.node import ADDRESSES, VOTES, WAY

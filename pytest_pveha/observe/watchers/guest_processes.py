@@ -11,7 +11,7 @@ from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node, Processes
 from pytest_pveha.observe.observer import ANEW, Observer, begun
 from pytest_pveha.observe.reachable import answering
-from pytest_pveha.observe.streaks import Streaks
+from pytest_pveha.observe.watchers.streaks import Streaks
 
 EVERY = 15 * SECOND
 """Nanoseconds between two questions to one node: more would double the SSH commands of a test that asks few."""

@@ -18,7 +18,7 @@ from typing import Any, Protocol
 
 from pytest_pveha.clock import SECOND, Clock, LiveClock
 from pytest_pveha.inventory.secrets import without_secrets
-from pytest_pveha.observe.sampler import FAST, SLOW, Probe, Sampler
+from pytest_pveha.observe.watchers.sampler import FAST, SLOW, Probe, Sampler
 from pytest_pveha.record.journal import Write
 
 FIRST = -10
@@ -61,7 +61,7 @@ class SamplerProcess:
         self._lock = threading.Lock()
         self._sending = threading.Lock()
         self._stopping = False
-        self.program: tuple[str, ...] = ("-m", "pytest_pveha.observe.sampling")
+        self.program: tuple[str, ...] = ("-m", "pytest_pveha.observe.watchers.sampler_process")
         """The interpreter's arguments for the child."""
 
     @property

@@ -21,10 +21,10 @@ from pytest_pveha.errors import (
     Unnamed,
     WaitTimeout,
 )
-from pytest_pveha.faults.dead_man import GRACE, Armed, Fired, Keeping
 from pytest_pveha.faults.fault import Danger, Fault, Reach, planned
 from pytest_pveha.faults.repairs import note_repair
-from pytest_pveha.faults.sentinel import Sentinel
+from pytest_pveha.faults.safety.dead_man import GRACE, Armed, Fired, Keeping
+from pytest_pveha.faults.safety.sentinel import Sentinel
 from pytest_pveha.observe.answer import cant_tell
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import READ, Observer, View

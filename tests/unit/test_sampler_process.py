@@ -14,8 +14,8 @@ from typing import Any, cast
 import pytest
 
 from pytest_pveha.clock import SECOND, Decided, Instant, LiveClock
-from pytest_pveha.observe.sampler import Probe, Sampler
-from pytest_pveha.observe.sampling import SamplerProcess, sampler
+from pytest_pveha.observe.watchers.sampler import Probe, Sampler
+from pytest_pveha.observe.watchers.sampler_process import SamplerProcess, sampler
 
 
 class Heard:
@@ -305,7 +305,7 @@ def test_who_has_just_fallen_silent_is_not_said_to_answer() -> None:
 
 def test_a_faster_pace_and_the_end_do_not_wait_for_the_slow_second(monkeypatch: pytest.MonkeyPatch) -> None:
     """The sampler is woken. With a slow pace of an hour, this test would otherwise hang."""
-    monkeypatch.setattr("pytest_pveha.observe.sampler.SLOW", 3600 * SECOND)
+    monkeypatch.setattr("pytest_pveha.observe.watchers.sampler.SLOW", 3600 * SECOND)
     clock, heard = LiveClock(), Heard()
     asking = Sampler(clock, heard)
     with socket.create_server(("127.0.0.1", 0)) as server:

@@ -1,0 +1,1 @@
+"""What makes a fault safe: the interlock before it, the sentinel during it, and the undo that outlives the run."""

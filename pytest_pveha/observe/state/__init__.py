@@ -1,0 +1,1 @@
+"""The state of the site before and after a test, and who changed it."""
