@@ -3,8 +3,8 @@
 import sys
 from pathlib import Path
 
-from pytest_pveha.approval import not_covered
-from pytest_pveha.scenario.planning import parse
+from pytest_pveha.run.approval import not_covered
+from pytest_pveha.run.plan import parse
 
 approved, today = (parse(Path(name).read_bytes(), name) for name in sys.argv[1:])
 if refused := next(not_covered(approved, today["inventory_sha256"], today["tests"]), None):

@@ -1,7 +1,7 @@
 """Time: instants, deadlines, waiting, and the guard that bounds every call on the wire.
 
 Durations come from one host's monotonic clock: this machine's on a live site, the site's own virtual clock on a
-simulated one (reached over a Unix socket, see ``simclock.py``). No other module sleeps.
+simulated one (reached over a Unix socket, see ``sim_client.clock``). No other module sleeps.
 """
 
 from __future__ import annotations

@@ -9,12 +9,12 @@ from typing import Any
 import pytest
 
 from pytest_pveha.faults.catalogue import Faults
-from pytest_pveha.open_run import open_run
+from pytest_pveha.run.current import open_run
+from pytest_pveha.run.ending import Ending, finish
 from pytest_pveha.scenario.destructive_marker import Declared
-from pytest_pveha.scenario.ending import Ending, finish
 from pytest_pveha.scenario.events import EVENTS, Event, Happening
 from pytest_pveha.scenario.objectives import Objectives
-from pytest_pveha.suite_test import suite_test
+from pytest_pveha.selection.suite_test import suite_test
 
 GIVEN = ("run", "faults")
 """Arguments of an event's function that are no fixtures: they end with the event, and its tests go on."""

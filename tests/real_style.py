@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Any
 
 from pytest_pveha.inventory import load, node_digest
-from pytest_pveha.simulator_process import Embedded, start
+from pytest_pveha.sim_client.process import Embedded, start
 
 ROOT = Path(__file__).parents[1]
 SIMULATED = ROOT / "inventories" / "sim-3node.yml"

@@ -14,7 +14,6 @@ from unittest import mock
 
 from whole_run import Place
 
-from pytest_pveha import simulator_process
 from pytest_pveha.errors import PvehaError
 from pytest_pveha.faults.catalogue import Faults
 from pytest_pveha.faults.fault import Reach
@@ -23,10 +22,11 @@ from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import load
 from pytest_pveha.record.journal import read
+from pytest_pveha.run.run import Run
+from pytest_pveha.run.run_plan import Plan
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.objectives import Objectives
-from pytest_pveha.scenario.run import Run
-from pytest_pveha.scenario.run_plan import Plan
+from pytest_pveha.sim_client import process as simulator_process
 
 Wish = Callable[[Faults, Site], AbstractContextManager[None]]
 """A fault that a test asks for."""
@@ -139,8 +139,8 @@ def campaign(here: Place, blocks: Mapping[str, Any] | None = None, **simulator: 
     """A run that is open on a site of its own; when it is closed nothing was broken, and all is as it was found."""
     with (
         at_home(here),
-        mock.patch("pytest_pveha.scenario.run.wait_for_backups"),
-        mock.patch("pytest_pveha.scenario.run.ENDS", 1.0),
+        mock.patch("pytest_pveha.run.run.wait_for_backups"),
+        mock.patch("pytest_pveha.run.run.ENDS", 1.0),
     ):  # what would be over in ten minutes is refused
         run = opened(here, here.inventory(blocks, **simulator))
         process = here.site_process()

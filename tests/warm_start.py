@@ -32,10 +32,10 @@ from typing import Any
 
 from _pytest.config import default_plugins
 
-SUPERVISOR = "pytest_pveha.supervisor"
+SUPERVISOR = "pytest_pveha.healing.supervisor"
 WARM = (
     "pytest_pveha.hooks.activation",
-    "pytest_pveha.healing",
+    "pytest_pveha.healing.heal_all",
     "pytest_pveha.drivers",
     "pytest_pveha.sim.site",
     "pytest_html.report",

@@ -31,9 +31,9 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Write the approval beside the plan."""
-    from pytest_pveha.approval import approve
     from pytest_pveha.report.plan import plan_lines
-    from pytest_pveha.scenario.planning import digest, parse
+    from pytest_pveha.run.approval import approve
+    from pytest_pveha.run.plan import digest, parse
 
     try:
         path, line = approve(options.plan, options.key, options.identity)

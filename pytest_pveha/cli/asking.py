@@ -18,19 +18,19 @@ from pytest_pveha.inventory import consent_refusal
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.identity import BMC, own_bmc
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.preflight.answer import PreflightAnswer, answer_to
-from pytest_pveha.preflight.documents import ask_papers
-from pytest_pveha.preflight.losses import ask_losses
-from pytest_pveha.preflight.other_runs import ask_others
-from pytest_pveha.preflight.rights import ask_rights
+from pytest_pveha.planning.answer import PreflightAnswer, answer_to
+from pytest_pveha.planning.documents import ask_papers
+from pytest_pveha.planning.losses import ask_losses
+from pytest_pveha.planning.other_runs import ask_others
+from pytest_pveha.planning.rights import ask_rights
 from pytest_pveha.readiness.checks import CHECKS, run_checks
 from pytest_pveha.readiness.organisation import date_of
 from pytest_pveha.readiness.silent import each_node_asked
 from pytest_pveha.record.healer import waited_for
 from pytest_pveha.record.lease import Lease
 from pytest_pveha.record.open_runs import open_runs
-from pytest_pveha.run_folder import declared_key
-from pytest_pveha.scenario.read_only import visited
+from pytest_pveha.run.folder import declared_key
+from pytest_pveha.run.read_only import visited
 
 
 def ask_site(inventory: Inventory) -> Generator[PreflightAnswer, None, None]:

@@ -14,7 +14,7 @@ from pytest_pveha.handles.guest import Guest
 from pytest_pveha.handles.pbs import AUDIT, Pbs, Snapshot, may_restore
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.preflight.answer import PreflightAnswer, answer_to
+from pytest_pveha.planning.answer import PreflightAnswer, answer_to
 from pytest_pveha.readiness.backups import protected
 
 FULL = 0.9

@@ -12,7 +12,7 @@ from pytest_pveha.cli.output import row, say
 
 if TYPE_CHECKING:
     from pytest_pveha.inventory import Site
-    from pytest_pveha.preflight.answer import PreflightAnswer
+    from pytest_pveha.planning.answer import PreflightAnswer
 
 READY, NOT_READY, CANT_TELL = 0, 1, 6
 

@@ -37,7 +37,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Heal the site; return the exit code."""
-    from pytest_pveha.healing import heal_site
+    from pytest_pveha.healing.heal_all import heal_site
 
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # closing the terminal mustn't leave a half-healed site
     last = ""

@@ -159,7 +159,7 @@ class _Site:
             return f"env:{TOKEN}"
         if (kept := self._secret("api-token")).exists():
             return f"file:{kept.name}"
-        from pytest_pveha.preflight.token_roles import restore_commands, token_commands
+        from pytest_pveha.planning.token_roles import restore_commands, token_commands
 
         say("The site needs an API token. Type this as root on any node; the last command prints the secret:")
         for line in token_commands():
@@ -287,7 +287,7 @@ def _endpoint(url: str) -> tuple[str, int]:
 
 
 def _default_token() -> str:
-    from pytest_pveha.preflight.token_roles import TOKEN as default
+    from pytest_pveha.planning.token_roles import TOKEN as default
 
     return default
 

@@ -30,9 +30,9 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 def run(options: argparse.Namespace) -> int:
     """Show the holder; with ``--break``, release the cluster."""
     from pytest_pveha.handles.cluster_lease import break_lease, lease_holder, seconds_left
-    from pytest_pveha.healing import may_live
+    from pytest_pveha.healing.heal_all import may_live
     from pytest_pveha.inventory import load
-    from pytest_pveha.scenario.read_only import visited
+    from pytest_pveha.run.read_only import visited
 
     with visited(load(options.inventory), begin=False) as site:
         holder = lease_holder(site.lease_on, site.clock, site.lease_folder)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.inventory import Site
-from pytest_pveha.waivers import expired, without_test
+from pytest_pveha.selection.waivers import expired, without_test
 
 _PACKAGE = Path(__file__).parents[1]
 

@@ -20,7 +20,7 @@ from pytest_pveha.errors import SiteError, UsageError
 if TYPE_CHECKING:
     from pytest_pveha.inventory import Site
     from pytest_pveha.sim.points import Point
-    from pytest_pveha.simulator_process import Embedded
+    from pytest_pveha.sim_client.process import Embedded
 
 DEFECTS = "defects"
 HOOKS = "hooks"
@@ -106,7 +106,7 @@ def _calls(method: str, points: Mapping[str, Point], *first: str) -> dict[str, s
 def _site(path: Path, speed: float | None) -> int:
     from pytest_pveha.inventory import load
     from pytest_pveha.record.lease import Lease
-    from pytest_pveha.simulator_process import attach, start
+    from pytest_pveha.sim_client.process import attach, start
 
     inventory = load(path)
     simulator = inventory.model.simulator

@@ -48,8 +48,8 @@ def _ask_elsewhere(inventory: Inventory, why: str) -> int:
     """Leave the request on the nodes for a run of another machine."""
     from pytest_pveha.faults.safety.dead_man import ask_to_stop
     from pytest_pveha.handles.cluster_lease import lease_holder
-    from pytest_pveha.healing import may_live
-    from pytest_pveha.scenario.read_only import visited
+    from pytest_pveha.healing.heal_all import may_live
+    from pytest_pveha.run.read_only import visited
 
     with visited(inventory) as site:
         holder = lease_holder(site.lease_on, site.clock, site.lease_folder)

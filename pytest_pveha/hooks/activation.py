@@ -6,18 +6,19 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha import events, extensions, fixtures, released_fixtures
-from pytest_pveha.ask_operator import Prompt
+from pytest_pveha import events, extensions
 from pytest_pveha.errors import PvehaError
+from pytest_pveha.hooks import fixtures, released_fixtures
 from pytest_pveha.hooks.interruptions import Interruptions
 from pytest_pveha.hooks.outcomes import Outcomes
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.selected_tests import SelectedTests
 from pytest_pveha.hooks.session import Session
+from pytest_pveha.hooks.terminal_prompt import Prompt
 from pytest_pveha.hooks.unsafe_plugins import refuse_unsafe_plugins
 from pytest_pveha.inventory import load
-from pytest_pveha.plan import only_plans
-from pytest_pveha.suite_test import INVENTORY
+from pytest_pveha.planning.preview import only_plans
+from pytest_pveha.selection.suite_test import INVENTORY
 
 
 def activate(config: pytest.Config, path: Path | None) -> None:

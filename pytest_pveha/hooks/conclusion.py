@@ -10,11 +10,11 @@ from typing import Any
 from pytest_pveha.errors import printable
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.judge.verdict import Verdict
-from pytest_pveha.plan import Estimate
+from pytest_pveha.planning.preview import Estimate
 from pytest_pveha.record.journal import read
 from pytest_pveha.report.terminal import by_hand, detail_lines, summary_lines
 from pytest_pveha.report.words import clean, length
-from pytest_pveha.scenario.run import Run
+from pytest_pveha.run.run import Run
 
 FAILED = 1
 """Exit code: a test that has no verdict failed, or the consent does not cover a plan."""

@@ -16,11 +16,11 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.closed_output import NO_ROOM, Outlet
 from pytest_pveha.errors import Interrupted, WaitTimeout
-from pytest_pveha.open_run import OPEN_RUN
-from pytest_pveha.scenario.run import Run
-from pytest_pveha.suite_test import suite_test
+from pytest_pveha.hooks.closed_output import NO_ROOM, Outlet
+from pytest_pveha.run.current import OPEN_RUN
+from pytest_pveha.run.run import Run
+from pytest_pveha.selection.suite_test import suite_test
 
 
 class Interruptions:

@@ -7,20 +7,20 @@ from typing import Any, TypeGuard
 
 import pytest
 
-from pytest_pveha.ask_operator import Prompt
 from pytest_pveha.errors import PreflightRefused, PvehaError
 from pytest_pveha.hooks.interruptions import Interruptions
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.selected_tests import SelectedTests
-from pytest_pveha.open_run import OPEN_RUN
-from pytest_pveha.order import restore_unproven, safer_failure
-from pytest_pveha.plan import seconds_of
+from pytest_pveha.hooks.terminal_prompt import Prompt
+from pytest_pveha.planning.preview import seconds_of
 from pytest_pveha.report.junit import message, properties
 from pytest_pveha.report.words import role
-from pytest_pveha.scenario.ending import Ending, class_name, finish
-from pytest_pveha.scenario.first_loss import is_first_loss, refused
-from pytest_pveha.scenario.run import Run
-from pytest_pveha.suite_test import SuiteTest, suite_test
+from pytest_pveha.run.current import OPEN_RUN
+from pytest_pveha.run.ending import Ending, class_name, finish
+from pytest_pveha.run.first_loss import is_first_loss, refused
+from pytest_pveha.run.run import Run
+from pytest_pveha.selection.order import restore_unproven, safer_failure
+from pytest_pveha.selection.suite_test import SuiteTest, suite_test
 
 
 class Outcomes:

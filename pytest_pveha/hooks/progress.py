@@ -14,8 +14,8 @@ from typing import Any, Final
 import pytest
 
 from pytest_pveha.clock import SECOND, LiveClock
-from pytest_pveha.closed_output import Outlet
 from pytest_pveha.errors import printable
+from pytest_pveha.hooks.closed_output import Outlet
 from pytest_pveha.record.journal import Line
 from pytest_pveha.report.figures import readable
 from pytest_pveha.report.junit import PROPERTY

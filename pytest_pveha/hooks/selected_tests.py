@@ -10,7 +10,6 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha import covering
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.history import History, history, plain
 from pytest_pveha.hooks.progress import Progress
@@ -18,16 +17,17 @@ from pytest_pveha.hooks.unsafe_plugins import ONE_BY_ONE
 from pytest_pveha.inventory import Site as Inventory
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.judge.requirements import COVERED
-from pytest_pveha.order import in_order, nights
-from pytest_pveha.plan import only_plans, seconds_of, to_prove, unconsented
-from pytest_pveha.random_tests import Draw, step_of
+from pytest_pveha.planning.preview import only_plans, seconds_of, to_prove, unconsented
 from pytest_pveha.report.words import ONLY_LOOKS, TOO_LONG, length
-from pytest_pveha.run_folder import reports
-from pytest_pveha.scenario.run_plan import Plan
-from pytest_pveha.suite_files import every_test, installed_id
-from pytest_pveha.suite_test import SuiteTest, suite_test, uses_our
-from pytest_pveha.targets import PARAMETRISED, ROLES, left_out, targets
-from pytest_pveha.waivers import refusal, without_test
+from pytest_pveha.run.folder import reports
+from pytest_pveha.run.run_plan import Plan
+from pytest_pveha.selection import covering
+from pytest_pveha.selection.order import in_order, nights
+from pytest_pveha.selection.random_tests import Draw, step_of
+from pytest_pveha.selection.suite_files import every_test, installed_id
+from pytest_pveha.selection.suite_test import SuiteTest, suite_test, uses_our
+from pytest_pveha.selection.targets import PARAMETRISED, ROLES, left_out, targets
+from pytest_pveha.selection.waivers import refusal, without_test
 
 SCOPES = ("one-per-role", "covering", "one-per-room", "all")
 """From the smallest to the largest."""

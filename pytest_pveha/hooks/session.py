@@ -9,28 +9,28 @@ from collections.abc import Generator
 
 import pytest
 
-from pytest_pveha.ask_operator import Prompt
 from pytest_pveha.clock import LiveClock
-from pytest_pveha.closed_output import NO_ROOM, ends_with_ssh
 from pytest_pveha.errors import PvehaError, SiteError, Unrecorded
 from pytest_pveha.hooks import conclusion
+from pytest_pveha.hooks.closed_output import NO_ROOM, ends_with_ssh
 from pytest_pveha.hooks.conclusion import FAILED
 from pytest_pveha.hooks.interruptions import Interruptions
 from pytest_pveha.hooks.outcomes import Outcomes
 from pytest_pveha.hooks.progress import Broken, Progress
 from pytest_pveha.hooks.selected_tests import SelectedTests, suite_tests
+from pytest_pveha.hooks.terminal_prompt import Prompt
 from pytest_pveha.inventory import Site as Inventory
 from pytest_pveha.judge.verdict import Verdict
-from pytest_pveha.open_run import OPEN_RUN
 from pytest_pveha.overview.index import list_site
-from pytest_pveha.plan import Estimate, Preview, estimate, only_plans, with_ceph
+from pytest_pveha.planning.preview import Estimate, Preview, estimate, only_plans, with_ceph
 from pytest_pveha.report.words import clean, short
-from pytest_pveha.run_folder import Papers
-from pytest_pveha.scenario.planning import found_scene
-from pytest_pveha.scenario.run import Run
-from pytest_pveha.suite_test import SuiteTest
-from pytest_pveha.targets import left_out
-from pytest_pveha.waivers import expired
+from pytest_pveha.run.current import OPEN_RUN
+from pytest_pveha.run.folder import Papers
+from pytest_pveha.run.plan import found_scene
+from pytest_pveha.run.run import Run
+from pytest_pveha.selection.suite_test import SuiteTest
+from pytest_pveha.selection.targets import left_out
+from pytest_pveha.selection.waivers import expired
 
 KEPT = (pytest.ExitCode.INTERRUPTED, pytest.ExitCode.INTERNAL_ERROR, pytest.ExitCode.USAGE_ERROR)
 """pytest's exit codes that a verdict does not replace, unless the site is dirty."""

@@ -12,12 +12,12 @@ from pytest_pveha.faults.fault import Fault, Reach
 from pytest_pveha.faults.safety.dead_man import Keeping
 from pytest_pveha.faults.safety.interlock import SiteSurvey
 from pytest_pveha.faults.safety.session import Register, Session
-from pytest_pveha.faults.site_as_found import heal_site
 from pytest_pveha.handles import corosync
 from pytest_pveha.handles.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.layout import Ways
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
+from pytest_pveha.healing.site_as_found import heal_site
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.judge import Measure, violations
 from pytest_pveha.observe.answer import Answer, no, yes

@@ -67,7 +67,7 @@ def main() -> int:
 
 
 def _stay_here() -> None:
-    """Keep all threads of this process on their present CPU; participants join them there (``simclock``)."""
+    """Keep all threads of this process on their present CPU; participants join them there (``sim_client.clock``)."""
     cpu = int(Path("/proc/self/stat").read_text().rpartition(")")[2].split()[36])
     for thread in Path("/proc/self/task").iterdir():
         os.sched_setaffinity(int(thread.name), {cpu})

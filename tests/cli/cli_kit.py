@@ -16,7 +16,7 @@ from typing import IO, Any
 from real_style import describe, write
 from warm_start import run
 
-from pytest_pveha.simulator_process import Embedded
+from pytest_pveha.sim_client.process import Embedded
 
 ROOT = Path(__file__).parents[2]
 SIMULATED = ROOT / "inventories" / "sim-3node.yml"

@@ -20,7 +20,7 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.snapshot import take, with_settings
 from pytest_pveha.record.journal import Journal, read
 from pytest_pveha.record.open_runs import open_runs
-from pytest_pveha.simulator_process import attach, start
+from pytest_pveha.sim_client.process import attach, start
 
 
 @dataclass(frozen=True)

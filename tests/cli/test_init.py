@@ -16,7 +16,7 @@ import pytest
 from cli_kit import BACKSTOP, SIMULATED, Done, Shell, new_shell
 
 from pytest_pveha.inventory import load
-from pytest_pveha.simulator_process import Embedded, start
+from pytest_pveha.sim_client.process import Embedded, start
 
 FIVE = """\
 site: {name: five}

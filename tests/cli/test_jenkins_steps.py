@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from cli_kit import ROOT, SIMULATED, Shell
 
-from pytest_pveha.scenario.planning import canonical
+from pytest_pveha.run.plan import canonical
 
 KILLED = ROOT / "suites" / "guests" / "test_each_guest.py"
 POWER_LOSS = ROOT / "suites" / "nodes" / "test_power_loss.py"

@@ -14,7 +14,7 @@ from real_style import write
 from ruamel.yaml import YAML
 
 from pytest_pveha.evidence import sshsig
-from pytest_pveha.scenario.planning import canonical, digest
+from pytest_pveha.run.plan import canonical, digest
 
 SUITES = str(ROOT / "suites" / "nodes" / "test_power_loss.py")
 ONE = "test_power_loss_of_one_node[other-1]"

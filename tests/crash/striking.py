@@ -19,10 +19,10 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from pytest_pveha import supervisor
 from pytest_pveha.errors import Unrecorded
+from pytest_pveha.healing import supervisor
 from pytest_pveha.record.journal import Journal, Line
-from pytest_pveha.simclock import unplug_controller
+from pytest_pveha.sim_client.clock import unplug_controller
 
 WHEN, KIND = os.environ["STRIKE"].split()
 BY = os.environ["STRIKE_BY"]

@@ -28,20 +28,20 @@ from whole_run import ROOT, Place
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import EvidenceError
-from pytest_pveha.faults import heal_run
 from pytest_pveha.faults.catalogue import FAULTS
 from pytest_pveha.faults.safety.dead_man import STORE
 from pytest_pveha.handles.cluster_lease import lease_holder
 from pytest_pveha.handles.connect import connect
-from pytest_pveha.healing import heal_site
+from pytest_pveha.healing import heal_run
+from pytest_pveha.healing.heal_all import heal_site
 from pytest_pveha.inventory import load
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.snapshot import Snapshot, differences, take
 from pytest_pveha.readiness.checks import run_checks
 from pytest_pveha.record.journal import Line, read
 from pytest_pveha.record.open_runs import open_faults
-from pytest_pveha.simclock import plug_controller
-from pytest_pveha.simulator_process import attach, runtime_directory
+from pytest_pveha.sim_client.clock import plug_controller
+from pytest_pveha.sim_client.process import attach, runtime_directory
 from pytest_pveha.wire import ipmi
 from tests.proof import in_turn, keep
 from tests.storage_sites import NFS, STORAGES

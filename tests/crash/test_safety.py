@@ -22,7 +22,7 @@ from pytest_pveha.handles.cluster_lease import ClusterLease, break_lease, lease_
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import load
-from pytest_pveha.simulator_process import attach, start
+from pytest_pveha.sim_client.process import attach, start
 
 SUITE = Path(__file__).with_name("safety_suite.py")
 

@@ -29,7 +29,7 @@ from pytest_pveha.handles.storages import Storages
 from pytest_pveha.inventory import load
 from pytest_pveha.sim.servers.commands import COMMANDS
 from pytest_pveha.sim.servers.shell import Shell
-from pytest_pveha.simulator_process import start
+from pytest_pveha.sim_client.process import start
 from pytest_pveha.wire.pve_api import PveApi
 from pytest_pveha.wire.ssh import CommandResult, ShellLine, Ssh
 from tests.sim.servers_kit import PlayingGate

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.preflight.token_roles import RESTORES, RUNS, restore_commands, token_commands
+from pytest_pveha.planning.token_roles import RESTORES, RUNS, restore_commands, token_commands
 from pytest_pveha.sim.world.access import TOKEN, AccessControl, privileges
 from tests.sim.api_kit import FIRST, THIRD, observer_of, said_against
 from tests.sim.servers_kit import small_site

@@ -9,21 +9,22 @@ from types import ModuleType
 
 import pytest
 
-from pytest_pveha import fixtures, released_fixtures, selection
 from pytest_pveha.faults.catalogue import FAULTS, Faults
+from pytest_pveha.hooks import fixtures, released_fixtures
 from pytest_pveha.hooks.conclusion import REGRESSION, UNRECORDED
 from pytest_pveha.inventory import load
 from pytest_pveha.judge.verdict import UNCOUNTED, WORST_FIRST, exit_code
 from pytest_pveha.observe.news import HEADLINES
 from pytest_pveha.plugin import SCOPES
+from pytest_pveha.run.plan import Resident, Scene, Subject, plan
+from pytest_pveha.run.site_checks import SiteChecks
 from pytest_pveha.scenario.destructive_marker import Declared
-from pytest_pveha.scenario.planning import Resident, Scene, Subject, plan
 from pytest_pveha.scenario.scenario import Scenario
 from pytest_pveha.scenario.site_ceph import SiteCeph
-from pytest_pveha.scenario.site_checks import SiteChecks
 from pytest_pveha.scenario.site_guests import SiteGuests
 from pytest_pveha.scenario.site_nodes import SiteNodes
 from pytest_pveha.scenario.site_ring import SiteRing
+from pytest_pveha.selection import needs
 
 ROOT = Path(__file__).parents[2]
 REFERENCE = ROOT / "docs" / "reference"
@@ -135,7 +136,7 @@ def test_every_marker_is_documented(pytestconfig: pytest.Config) -> None:
 
 def test_every_need_is_documented() -> None:
     """The table of `needs` has each word that decides whether a test applies."""
-    code = inspect.getsource(selection)
+    code = inspect.getsource(needs)
     known = {
         *re.findall(r'needs\.get\("(\w+)"', code),
         *re.findall(r"\w+", code.partition("for block in")[2].partition(":")[0]),

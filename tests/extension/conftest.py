@@ -17,7 +17,7 @@ sys.path.extend(str(Path(__file__).parents[1] / folder) for folder in ("plugin",
 
 from plugin_kit import Bench
 
-from pytest_pveha.simclock import stop_site
+from pytest_pveha.sim_client.clock import stop_site
 
 PACKAGE = Path(__file__).parent / "acme-pveha"
 

@@ -33,8 +33,8 @@ from pytest_pveha.handles.guest import Guest, Nodes
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import load
 from pytest_pveha.record.open_runs import open_runs
-from pytest_pveha.scenario.run import Run
-from pytest_pveha.simulator_process import start
+from pytest_pveha.run.run import Run
+from pytest_pveha.sim_client.process import start
 
 PACKAGE = whole_run.ROOT / "pytest_pveha"
 
@@ -514,14 +514,14 @@ ELSEWHERE = {
     "cluster_hold.py: its nodes remember run": f"{DOOR}::test_after_one_that_left_something_none_begins",
     "run.py: left something that is not healed": f"{DOOR}::test_a_run_is_refused_at_the_door",
     "run.py: wrong endpoint, or wrong inventory": f"{DOOR}::test_a_run_is_refused_at_the_door",
-    "plan.py: wrong endpoint, or wrong": "tests/cli/test_plan.py::test_another_cluster_is_not_planned_for",
+    "preview.py: wrong endpoint, or wrong": "tests/cli/test_plan.py::test_another_cluster_is_not_planned_for",
     "cluster_lease.py: this cluster is held by": f"{SAFETY}::test_one_run_a_cluster",
     "cluster_lease.py: this cluster is no longer ours": f"{SAFETY}::test_one_run_a_cluster",
     "operator.py: gave no answer in ": "tests/unit/test_questions.py::test_no_answer_in_time_is_a_refusal",
     "operator.py: refuses (": "tests/unit/test_questions.py::test_a_refusal_is_one",
     "questions.py: no majority of the nodes takes down": "tests/unit/test_questions.py"
     "::test_what_breaks_something_is_asked_only_if_it_is_known_elsewhere",
-    "healing.py: has this cluster for ": "tests/cli/test_lease.py::test_nobody_somebody_nobody",
+    "heal_all.py: has this cluster for ": "tests/cli/test_lease.py::test_nobody_somebody_nobody",
     "copies.py: which no tool takes away": "tests/unit/test_observe_copies.py::test_what_can_be_taken_away_is",
     "copies.py: is not started, for it would not": "tests/unit/test_observe_copies.py::test_what_can_be_taken_away_is",
     "lease.py: is using this site": "tests/cli/test_heal.py::test_a_site_in_use_is_left_alone",
@@ -581,9 +581,9 @@ BEFORE = (
     "faults",
     "scenario",
     "observe",
-    "healing.py",
-    "approval.py",
-    "plan.py",
+    "healing",
+    "run",
+    "planning",
     "handles/cluster_lease.py",
     "record/lease.py",
 )
@@ -592,7 +592,9 @@ BEFORE = (
 
 def refusals() -> list[Raised]:
     """Every refusal in the code, with its words."""
-    files = [file for each in BEFORE for file in ([PACKAGE / each] if ".py" in each else (PACKAGE / each).glob("*.py"))]
+    files = [
+        file for each in BEFORE for file in ([PACKAGE / each] if ".py" in each else (PACKAGE / each).rglob("*.py"))
+    ]
     found = []
     for file in sorted(files):
         for function in ast.walk(ast.parse(file.read_text(encoding="utf-8"))):

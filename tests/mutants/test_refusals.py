@@ -39,7 +39,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage_server import served
 from pytest_pveha.record.journal import Line, read
-from pytest_pveha.scenario import run as run_module
+from pytest_pveha.run import run as run_module
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.objectives import Objectives
 from tests.mutants import test_planted_defects as defects

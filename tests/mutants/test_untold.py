@@ -254,7 +254,7 @@ ELSEWHERE = {
 def objections() -> dict[tuple[str, int], str]:
     """Every text with which a rule of the interlock objects, by its file and line; a NUL for each part filled in."""
     found = {}
-    for file in sorted((whole_run.ROOT / "pytest_pveha" / "faults" / "objections").glob("*.py")):
+    for file in sorted((whole_run.ROOT / "pytest_pveha" / "faults" / "safety" / "objections").glob("*.py")):
         rules = [each for each in ast.parse(file.read_text()).body if getattr(each, "name", "") in RULE_NAMES]
         for answer in (node for rule in rules for node in ast.walk(rule) if isinstance(node, ast.Return)):
             texts = [answer.value.body, answer.value.orelse] if isinstance(answer.value, ast.IfExp) else [answer.value]

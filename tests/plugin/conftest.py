@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from plugin_kit import Bench
 
-from pytest_pveha.simclock import stop_site
+from pytest_pveha.sim_client.clock import stop_site
 
 
 @pytest.fixture(scope="session")

@@ -24,7 +24,7 @@ from pytest_pveha.evidence.verify import verify_run
 from pytest_pveha.inventory import load
 from pytest_pveha.judge.verdict import dump, judge
 from pytest_pveha.record.journal import read
-from pytest_pveha.simulator_process import Embedded, start
+from pytest_pveha.sim_client.process import Embedded, start
 
 Described = dict[str, Any]
 
@@ -444,7 +444,7 @@ def approvable(house: House, project: Bench) -> None:
 
 def approve(project: Bench, *selection: str, key: str = "boss") -> None:
     """That selection is planned and signed."""
-    from pytest_pveha.approval import approve as sign
+    from pytest_pveha.run.approval import approve as sign
 
     plan = project.project / "plan.json"
     project.pytest(*ARMED, "--pveha-plan", "--pveha-plan-json", "plan.json", "--pveha-no-connect", *selection)

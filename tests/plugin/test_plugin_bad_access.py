@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from warm_start import run_pytest
 
-from pytest_pveha.simulator_process import Embedded
+from pytest_pveha.sim_client.process import Embedded
 
 Described = dict[str, Any]
 ROOT = Path(__file__).parents[2]

@@ -12,7 +12,7 @@ from plugin_kit import HEAD, Bench
 from test_plugin_options import Inside, collected, inside, refusal  # noqa: F401
 from test_plugin_runs import OUTAGE, stuck
 
-from pytest_pveha.random_tests import Draw
+from pytest_pveha.selection.random_tests import Draw
 
 SUITE = '''
 def test_victim(victim, run):

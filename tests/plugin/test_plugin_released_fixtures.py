@@ -8,7 +8,7 @@ import inspect
 import pytest
 from plugin_kit import ROOT, Bench
 
-from pytest_pveha import released_fixtures
+from pytest_pveha.hooks import released_fixtures
 
 STRETCHED = '''
 pytestmark = pytest.mark.readiness

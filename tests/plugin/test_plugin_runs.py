@@ -18,9 +18,9 @@ from warm_start import COLD
 from pytest_pveha.hooks.conclusion import conclude
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.plan import Estimate
+from pytest_pveha.planning.preview import Estimate
 from pytest_pveha.record.journal import read
-from pytest_pveha.scenario.run import Run
+from pytest_pveha.run.run import Run
 
 OUTAGE = '''
 @pytest.mark.destructive(blast="one node", expected="12 min")

@@ -20,7 +20,7 @@ import real_style
 from warm_start import COLD
 
 from pytest_pveha.evidence.sshsig import throwaway_key
-from pytest_pveha.simulator_process import Embedded
+from pytest_pveha.sim_client.process import Embedded
 
 ROOT = Path(__file__).parents[2]
 

@@ -159,7 +159,7 @@ def test_signal_before_anything_is_broken(bench: Bench) -> None:
         "def asked(observer):\n"
         "    signal.raise_signal(signal.SIGTERM)\n"
         "    return real(observer)\n"
-        "import pytest_pveha.scenario.run as run\n"
+        "import pytest_pveha.run.run as run\n"
         "run.run_checks = asked\n",
     )
     result = bench.armed()
@@ -215,7 +215,7 @@ def test_alarm_of_pytest_timeout(bench: Bench) -> None:
 BEFORE = """
 import sys
 from pathlib import Path
-from pytest_pveha.simulator_process import start
+from pytest_pveha.sim_client.process import start
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.inventory import load
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from plugin_kit import Bench
 
-from pytest_pveha.simclock import stop_site
+from pytest_pveha.sim_client.clock import stop_site
 
 
 @contextmanager

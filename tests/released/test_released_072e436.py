@@ -16,7 +16,6 @@ from cli_kit import Shell
 from plugin_kit import Bench
 from releases import unpack
 
-from pytest_pveha.approval import approved
 from pytest_pveha.cli.init_update import CHANGED, UNCHANGED, update
 from pytest_pveha.comparison.baseline import choose
 from pytest_pveha.describe.draft import Draft, by_id
@@ -26,6 +25,7 @@ from pytest_pveha.history import history
 from pytest_pveha.inventory import load
 from pytest_pveha.judge.schema import verdict_schema
 from pytest_pveha.record.rules import other_rules
+from pytest_pveha.run.approval import approved
 
 RELEASE = Path(__file__).with_name("072e436")
 PINNED, SECOND, READINESS = RUNS = ("3d67cf1c", "9977edcb", "7e399f59")

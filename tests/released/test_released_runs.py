@@ -25,7 +25,7 @@ from pytest_pveha.judge.verdict import judge
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.journal import Line, digest, read
 from pytest_pveha.record.rules import RULES, rules_of
-from pytest_pveha.simulator_process import start
+from pytest_pveha.sim_client.process import start
 
 PROVEN = {
     "24db915": {

@@ -14,7 +14,7 @@ from pytest_pveha.handles.guest import Guest, Guests
 from pytest_pveha.inventory import Site as Inventory
 from pytest_pveha.inventory.storage import Backup, Restore
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.preflight.rights import ask_rights
+from pytest_pveha.planning.rights import ask_rights
 from pytest_pveha.sim.servers.api_routes import ApiError, Call, Listing, find
 from pytest_pveha.sim.servers.facts import Facts
 from pytest_pveha.sim.world.access import TOKEN

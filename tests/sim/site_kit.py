@@ -12,7 +12,7 @@ import whole_run
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.inventory import load
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.simulator_process import start
+from pytest_pveha.sim_client.process import start
 
 
 @contextmanager

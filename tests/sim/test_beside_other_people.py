@@ -7,7 +7,7 @@ import whole_run
 
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.inventory import load
-from pytest_pveha.simulator_process import start
+from pytest_pveha.sim_client.process import start
 
 SUITE = '''
 """A daemon is stopped for a moment, and meanwhile a colleague works on HA."""

@@ -11,7 +11,6 @@ import pytest
 import whole_run
 from ruamel.yaml import YAML
 
-from pytest_pveha import simulator_process
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import AuthRefused, SiteError, Unreachable
 from pytest_pveha.handles.bmc import Bmc
@@ -21,6 +20,7 @@ from pytest_pveha.inventory import load
 from pytest_pveha.observe.identity import own_bmc
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.volatile import canonical
+from pytest_pveha.sim_client import process as simulator_process
 
 BOTH = ["ipmi", "redfish"]
 

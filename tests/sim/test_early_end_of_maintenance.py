@@ -8,8 +8,8 @@ import pytest
 from site_kit import site
 
 from pytest_pveha.faults.maintenance import Maintenance
-from pytest_pveha.faults.site_as_found import heal_site
 from pytest_pveha.handles.cluster import Lrm
+from pytest_pveha.healing.site_as_found import heal_site
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.snapshot import Snapshot, differences, outline, take
 

@@ -15,7 +15,7 @@ from pytest_pveha.handles.connect import connect
 from pytest_pveha.inventory import load
 from pytest_pveha.observe.fence_paths import Turns, survey
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.simulator_process import start
+from pytest_pveha.sim_client.process import start
 
 NODES = [f"pve{number}" for number in range(1, 33)]
 DEAD = ("pve7", "pve20")

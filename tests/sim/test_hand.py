@@ -15,10 +15,10 @@ from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import HealFailed
 from pytest_pveha.handles.cluster_lease import break_lease, lease_holder
 from pytest_pveha.handles.connect import connect
-from pytest_pveha.healing import heal_site
+from pytest_pveha.healing.heal_all import heal_site
 from pytest_pveha.inventory import load
 from pytest_pveha.record.operator_questions import Desk
-from pytest_pveha.simulator_process import attach
+from pytest_pveha.sim_client.process import attach
 
 MAINS = ROOT / "suites" / "nodes" / "test_physical_power_cut.py"
 PLUG = "cord-pulled-1-plug"

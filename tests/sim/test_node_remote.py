@@ -11,8 +11,8 @@ from pytest_pveha.errors import Unreachable
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import load
-from pytest_pveha.simclock import SiteClock, plug_controller, unplug_controller
-from pytest_pveha.simulator_process import Embedded, start
+from pytest_pveha.sim_client.clock import SiteClock, plug_controller, unplug_controller
+from pytest_pveha.sim_client.process import Embedded, start
 from pytest_pveha.wire.ssh import CommandResult
 
 STORE = "/var/lib/pveha/4312a98e"

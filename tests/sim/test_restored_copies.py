@@ -21,7 +21,7 @@ from pytest_pveha.handles.shell import quote
 from pytest_pveha.handles.storages import Storages
 from pytest_pveha.inventory.storage import Backup, Restore
 from pytest_pveha.observe.copies import Original, RestoredCopy, keep_apart
-from pytest_pveha.preflight.token_roles import RESTORES, RUNS
+from pytest_pveha.planning.token_roles import RESTORES, RUNS
 from pytest_pveha.readiness.checks import checks_about
 from pytest_pveha.sim.world.configs import config_of
 from pytest_pveha.wire.pve_api import PveApi, Reply

@@ -14,14 +14,14 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha import simclock
 from pytest_pveha.clock import SECOND, Decided
 from pytest_pveha.errors import Interrupted, SiteBusy, TimedOut, Unreachable
 from pytest_pveha.sim.gate import Gone
 from pytest_pveha.sim.scheduler import LOST, Scheduled, Scheduler
 from pytest_pveha.sim.servers.ports import State, TcpPort
 from pytest_pveha.sim.timeline import Timeline
-from pytest_pveha.simclock import SiteClock, stop_site
+from pytest_pveha.sim_client import clock as simclock
+from pytest_pveha.sim_client.clock import SiteClock, stop_site
 
 EPOCH = 1_767_340_800
 
@@ -408,7 +408,7 @@ def test_time_stands_while_nobody_is_there(place: Place) -> None:
 KILLED = """
 import os, signal, sys
 from pathlib import Path
-from pytest_pveha.simclock import SiteClock
+from pytest_pveha.sim_client.clock import SiteClock
 clock = SiteClock(Path(sys.argv[1]), 0)
 task = clock.spawn("side", lambda: clock.sleep(1000))
 clock.sleep(10)

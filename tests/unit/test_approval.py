@@ -13,12 +13,12 @@ from typing import Any
 import pytest
 from inventory_texts import CONSENT, REAL
 
-from pytest_pveha.approval import NAMESPACE, approve, approved, needed
 from pytest_pveha.errors import UnsafeTarget, UsageError
 from pytest_pveha.evidence import sshsig
 from pytest_pveha.inventory import Site, load, node_digest
+from pytest_pveha.run.approval import NAMESPACE, approve, approved, needed
+from pytest_pveha.run.plan import Scene, Subject, canonical, plan
 from pytest_pveha.scenario.destructive_marker import Declared
-from pytest_pveha.scenario.planning import Scene, Subject, canonical, plan
 
 NOON = datetime(2026, 3, 1, 22, 0, tzinfo=UTC)
 BOSS = "boss@example.org"

@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.ask_operator import Prompt
+from pytest_pveha.hooks.terminal_prompt import Prompt
 
 ROOT = Path(__file__).parents[2]
 
 PERSON = """
 import select, sys
-from pytest_pveha.ask_operator import Prompt
+from pytest_pveha.hooks.terminal_prompt import Prompt
 prompt = Prompt(lambda line: print(line, flush=True))
 assert prompt.listens
 sys.stdin.readline() if "early" in sys.argv else None

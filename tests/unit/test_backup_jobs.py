@@ -11,8 +11,8 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import NotMet, PreflightRefused, SiteError, StopAsked
 from pytest_pveha.handles.cluster import BackupJob, RunningTask
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.scenario import backup_jobs
-from pytest_pveha.scenario.backup_jobs import wait_for_backups
+from pytest_pveha.run import backup_jobs
+from pytest_pveha.run.backup_jobs import wait_for_backups
 
 NIGHT = 1_800_000_000.0
 """Now, in epoch seconds."""

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.closed_output import Outlet, ends_with_ssh
+from pytest_pveha.hooks.closed_output import Outlet, ends_with_ssh
 
 SSH = {"SSH_CONNECTION": "192.0.2.1 50022 192.0.2.2 22"}
 

@@ -16,7 +16,7 @@ from pytest_pveha.handles.json_reply import JsonObject
 from pytest_pveha.inventory import load
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.record.journal import Line
-from pytest_pveha.scenario.planning import live_scene
+from pytest_pveha.run.plan import live_scene
 
 API = REAL[REAL.index("  api:") : REAL.index("nodes:")]
 BARE = REAL.replace(API, "  proxmox: false\n")

@@ -19,7 +19,7 @@ from pytest_pveha.judge.schema import verdict_schema
 from pytest_pveha.judge.verdict import dump, judge
 from pytest_pveha.record.journal import read
 from pytest_pveha.report.html import render
-from pytest_pveha.scenario.planning import digest
+from pytest_pveha.run.plan import digest
 
 BOSS = "boss@example.org"
 PLAN = b'{"plan": 1}\n'

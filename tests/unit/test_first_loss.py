@@ -11,8 +11,8 @@ import pytest
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.faults.power import PowerCut
-from pytest_pveha.scenario.first_loss import is_first_loss, refused
-from pytest_pveha.scenario.run import Run
+from pytest_pveha.run.first_loss import is_first_loss, refused
+from pytest_pveha.run.run import Run
 
 
 def run_with(

@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha import healing
 from pytest_pveha.errors import SiteBusy
 from pytest_pveha.faults.safety.dead_man import Kept
 from pytest_pveha.handles.cluster_lease import Holder
+from pytest_pveha.healing import heal_all
 
 HERE = Path("/nowhere/20260102T030405Z-0a0a0a0a")
 """The folder of a dead run that this machine knows of."""
@@ -25,18 +25,18 @@ class Place:
         self.kept: dict[str, Kept] = {}
         self.holder: Holder | None = None
         self.healed: list[str] = []
-        monkeypatch.setattr(healing, "remembered", lambda site: self.kept)
-        monkeypatch.setattr(healing, "lease_holder", lambda *where: self.holder)
-        monkeypatch.setattr(healing, "seconds_left", lambda *whose: 900)
-        monkeypatch.setattr(healing, "_sweep", lambda site, tell: None)
+        monkeypatch.setattr(heal_all, "remembered", lambda site: self.kept)
+        monkeypatch.setattr(heal_all, "lease_holder", lambda *where: self.holder)
+        monkeypatch.setattr(heal_all, "seconds_left", lambda *whose: 900)
+        monkeypatch.setattr(heal_all, "_sweep", lambda site, tell: None)
         monkeypatch.setattr(
-            healing, "_heal_run", lambda declared, site, runs, path, **how: self.healed.append(path.name)
+            heal_all, "_heal_run", lambda declared, site, runs, path, **how: self.healed.append(path.name)
         )
 
     def heal(self, *left: Path) -> int:
         site: Any = SimpleNamespace(lease_on=(), clock=None, lease_folder="")
         anything: Any = None
-        return healing._heal(anything, site, anything, [*left], by="", tell=print, elsewhere=True)
+        return heal_all._heal(anything, site, anything, [*left], by="", tell=print, elsewhere=True)
 
 
 def test_nothing_is_healed_under_a_run_that_lives_elsewhere(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -55,10 +55,10 @@ def test_nothing_is_healed_under_a_run_that_lives_elsewhere(monkeypatch: pytest.
 
 def test_a_dead_run_is_healed_though_it_has_the_lease(monkeypatch: pytest.MonkeyPatch) -> None:
     """It is the one that this machine knows of; or whoever had the cluster was a process here, and has ended."""
-    monkeypatch.setattr(healing, "break_lease", lambda *where: None)
+    monkeypatch.setattr(heal_all, "break_lease", lambda *where: None)
     place = Place(monkeypatch)
     place.holder = Holder("0a0a0a0a", "another.example", 1, 0)
     assert place.heal(HERE) == 1
     place.holder = Holder("0b0b0b0b", socket.gethostname(), 0, 0)
-    monkeypatch.setattr(healing, "_lives", lambda pid: False)
+    monkeypatch.setattr(heal_all, "_lives", lambda pid: False)
     assert place.heal(HERE) == 1

@@ -9,7 +9,7 @@ from pytest_pveha.clock import Deadline, LiveClock
 from pytest_pveha.errors import Unreachable
 from pytest_pveha.handles.agent import ProgramResult
 from pytest_pveha.handles.guest import Guest, Guests
-from pytest_pveha.healing import _sweep
+from pytest_pveha.healing.heal_all import _sweep
 
 CLOCK = LiveClock()
 TOLD = "00000000-0000-0000-0000-000000000000:1 5.00 0 gone\n"

@@ -7,13 +7,13 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_pveha.covering import surplus
 from pytest_pveha.history import History
 from pytest_pveha.judge.coverage import Cell, Proof
-from pytest_pveha.order import Risk, in_order, nights, restore_unproven, risk, safer_failure
-from pytest_pveha.plan import seconds_of
+from pytest_pveha.planning.preview import seconds_of
 from pytest_pveha.scenario.destructive_marker import Declared
-from pytest_pveha.suite_test import SuiteTest
+from pytest_pveha.selection.covering import surplus
+from pytest_pveha.selection.order import Risk, in_order, nights, restore_unproven, risk, safer_failure
+from pytest_pveha.selection.suite_test import SuiteTest
 
 
 def breaking(name: str, *breaks: str, event: str | None = None, victim: str = "", **more: Any) -> SuiteTest:

@@ -10,8 +10,8 @@ import pytest
 
 from pytest_pveha.clock import SECOND, Deadline, Instant, LiveClock
 from pytest_pveha.faults.repairs import Repairs
-from pytest_pveha.faults.site_as_found import _request
 from pytest_pveha.handles.cluster import RunningTask
+from pytest_pveha.healing.site_as_found import _request
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.snapshot import Snapshot
 

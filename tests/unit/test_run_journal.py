@@ -9,7 +9,7 @@ import pytest
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import Unrecorded
 from pytest_pveha.record.journal import Journal, read
-from pytest_pveha.scenario.run_journal import RunJournal
+from pytest_pveha.run.run_journal import RunJournal
 
 
 @pytest.fixture

@@ -17,8 +17,7 @@ from pytest_pveha.errors import UsageError
 from pytest_pveha.inventory import Site, load, node_digest
 from pytest_pveha.inventory.rooms import third_room
 from pytest_pveha.report.plan import plan_lines
-from pytest_pveha.scenario.destructive_marker import Declared
-from pytest_pveha.scenario.planning import (
+from pytest_pveha.run.plan import (
     Document,
     Resident,
     Scene,
@@ -30,6 +29,7 @@ from pytest_pveha.scenario.planning import (
     plan,
     refusals,
 )
+from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.roles import Cast, cast, cast_side, leaders
 
 NOON = datetime(2026, 3, 1, 22, 0, tzinfo=UTC)

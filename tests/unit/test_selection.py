@@ -8,7 +8,7 @@ from typing import Any, cast
 import pytest
 
 from pytest_pveha.inventory import Site
-from pytest_pveha.selection import not_applicable, unprovable
+from pytest_pveha.selection.needs import not_applicable, unprovable
 
 
 def inventory(nodes: int, algorithm: str | None) -> Site:

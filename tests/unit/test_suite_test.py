@@ -8,12 +8,12 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_pveha.suite_test import INVENTORY, SuiteTest, suite_test
+from pytest_pveha.selection.suite_test import INVENTORY, SuiteTest, suite_test
 
 TEST = "suites/nodes/test_it.py::test_it[other-1]"
 
 
-def item(module: str = "pytest_pveha.fixtures", *, waived: str = "", **marks: dict[str, Any]) -> pytest.Item:
+def item(module: str = "pytest_pveha.hooks.fixtures", *, waived: str = "", **marks: dict[str, Any]) -> pytest.Item:
     """A test that uses one fixture, of that module, on a site with a waiver for one test."""
     waiver = SimpleNamespace(test=waived, expires=date.max, reason="a new BMC", owner="J. Doe")
     config = SimpleNamespace(stash=pytest.Stash())
@@ -51,7 +51,7 @@ def test_a_test_is_interpreted_once() -> None:
 def test_another_projects_fixture_of_the_same_name_is_not_ours() -> None:
     """The module of the fixture decides."""
     assert suite_test(item("theirs.conftest")) is None
-    assert suite_test(item("pytest_pveha.released_fixtures")) is not None
+    assert suite_test(item("pytest_pveha.hooks.released_fixtures")) is not None
 
 
 def test_a_victim_that_must_run_guests_may_need_another_master() -> None:

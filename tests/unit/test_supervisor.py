@@ -12,13 +12,13 @@ from typing import Any
 
 import pytest
 
+from pytest_pveha.healing.supervisor import Supervisor
 from pytest_pveha.record.open_runs import state_home
-from pytest_pveha.supervisor import Supervisor
 
 DYING = """
 import sys
 from pathlib import Path
-from pytest_pveha.supervisor import Supervisor
+from pytest_pveha.healing.supervisor import Supervisor
 process = Supervisor(Path(sys.argv[1]), Path(sys.argv[1]) / "nowhere.yml")._process
 process.stdin.close()
 print(process.pid, flush=True)

@@ -9,8 +9,8 @@ import pytest
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import EvidenceError
-from pytest_pveha.faults.heal_run import by_danger
 from pytest_pveha.handles.site import Site
+from pytest_pveha.healing.heal_run import by_danger
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.open_runs import OpenFault
 

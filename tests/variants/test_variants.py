@@ -14,10 +14,11 @@ import pytest
 import whole_run
 from variants import EVERY, SAID_ON_SITE, SLOW_RING, VARIANTS, Variant, play, rows, suite_tests
 
-from pytest_pveha import fixtures, released_fixtures
+from pytest_pveha.hooks import fixtures, released_fixtures
 from pytest_pveha.inventory.load import load
-from pytest_pveha.scenario import site_ceph, site_checks, site_guests, site_nodes, site_ring
-from pytest_pveha.selection import not_applicable, unprovable
+from pytest_pveha.run import site_checks
+from pytest_pveha.scenario import site_ceph, site_guests, site_nodes, site_ring
+from pytest_pveha.selection.needs import not_applicable, unprovable
 from tests.corpus import journals
 from tests.proof import in_turn, keep, share
 

@@ -1,0 +1,192 @@
+"""Heal what a killed run left: its open faults, then the site as found. Idempotent."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from pytest_pveha.errors import EvidenceError, HealFailed, Interrupted, PvehaError, SiteError
+from pytest_pveha.faults.catalogue import FAULTS, from_plan
+from pytest_pveha.faults.fault import Danger
+from pytest_pveha.faults.safety.dead_man import Keeping
+from pytest_pveha.faults.safety.session import heal as heal_fault
+from pytest_pveha.faults.safety.session import tell_fired
+from pytest_pveha.handles.site import Site
+from pytest_pveha.healing.site_as_found import accepted, heal_site
+from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.questions import Contact
+from pytest_pveha.observe.state.snapshot import Snapshot
+from pytest_pveha.record.journal import Journal, Line, read
+from pytest_pveha.record.open_runs import OpenFault, OpenRuns, open_faults
+from pytest_pveha.record.operator_questions import Desk
+
+
+def heal(
+    run_dir: Path,
+    site: Site,
+    runs: OpenRuns,
+    *,
+    by: str,
+    within: float,
+    tell: Callable[[str], None],
+    accept: bool = False,
+) -> None:
+    """Heal the run's faults, the most dangerous first, then the site. Clean up the nodes and the register.
+
+    If one fault can't be healed, or the journal can't be written, heals the others all the same.
+
+    Args:
+        within: seconds until the site must be as found.
+        tell: gets a text for each step.
+        accept: accept what still differs from the site as found after all faults are healed.
+
+    Raises:
+        HealFailed: a fault couldn't be healed, or this is another cluster. The register keeps the run.
+        EvidenceError: the journal can't be read; or all was healed, but the journal couldn't be written.
+    """
+    path = run_dir / "journal.jsonl"
+    with _record(path, site, by) as record:
+        lines = read(path, tolerant_tail=True)
+        test = next((fault.test for fault in reversed(open_faults(lines)) if fault.test), None)
+        keeping = Keeping(site, run_id(run_dir, lines))
+        observer = Observer(
+            site,
+            lambda kind, data: record(kind, data, test),
+            _once(tell),
+            contact=Contact(Desk(keeping.run), keep=keeping.asked),
+            requested=_requested(lines),
+        )
+        whole = False
+        try:
+            with observer.undeterred():
+                _heal_all(observer, keeping, run_dir, lines, within=within, tell=tell, accept=accept)
+                whole = True
+        except EvidenceError as error:
+            if not whole:
+                raise
+            raise EvidenceError(
+                f"the site is as it was found, and that could not be written down ({error}); make room there, then "
+                f"`pveha heal` again"
+            ) from error
+    runs.remove(run_dir)
+
+
+@contextmanager
+def _record(path: Path, site: Site, by: str) -> Iterator[Callable[[str, dict[str, Any], str | None], object]]:
+    """Yield a function that writes to that journal; it raises EvidenceError if the journal can't be opened."""
+    try:
+        journal = Journal.reopen(path, site.clock, by=by)
+    except EvidenceError as error:
+        refused = error
+
+        def refuse(kind: str, data: dict[str, Any], test: str | None) -> object:
+            raise refused
+
+        yield refuse
+        return
+    with journal:
+        yield journal.write
+
+
+def _heal_all(
+    observer: Observer,
+    keeping: Keeping,
+    run_dir: Path,
+    lines: list[Line],
+    *,
+    within: float,
+    tell: Callable[[str], None],
+    accept: bool,
+) -> None:
+    site = observer.site
+    _refuse_another(run_dir, site, lines)
+    failed: list[Exception] = []
+    for fault in by_danger(open_faults(lines)):
+        tell(f"healing {fault.fault} ({fault.type} of {fault.params}), which was {fault.state}")
+        try:
+            heal_fault(from_plan(fault.type, fault.params, fault.package), fault.fault, observer, keeping)
+        except Interrupted:
+            raise
+        except Exception as error:  # the other faults are as urgent, whatever went wrong
+            tell(f"{fault.fault} is NOT healed: {_named(error)}")
+            failed.append(error)
+    if failed:
+        raise HealFailed("; ".join(map(_named, failed))) from failed[0]
+    before = _site_as_found(lines)
+    if before is None:
+        raise HealFailed(f"{run_dir}: its journal has no snapshot of the site as found; compare by hand")
+    if accept:
+        before, rows = accepted(observer, before, within)
+        for row in rows:
+            tell(f"accepted: {row}")
+            observer.write("note", {"text": f"accepted by `pveha heal --accept`: {row}"})
+    heal_site(observer, before, within)
+    for name, fired in keeping.clear().items():
+        tell_fired(observer.write, name, fired)
+    observer.questions.clear()
+    observer.write("note", {"text": "the site is as it was found again"})
+
+
+def _named(error: Exception) -> str:
+    """Return the error's text, with its class if it isn't a PvehaError."""
+    return str(error) if isinstance(error, PvehaError) else f"{type(error).__name__}: {error}"
+
+
+def _refuse_another(run_dir: Path, site: Site, lines: list[Line]) -> None:
+    """Raise HealFailed if this isn't the run's cluster. A cluster that doesn't answer is healed all the same."""
+    was = next((line.data.get("site") for line in lines if line.kind == "snapshot"), None)
+    name = was.get("cluster") if isinstance(was, dict) else None
+    try:
+        now = site.cluster.membership(site.clock.deadline(READ)).cluster
+    except SiteError:
+        return
+    if name and now and name != now:
+        raise HealFailed(
+            f"{run_dir}: that run broke cluster {name}, and this inventory reaches cluster {now}, where nothing was "
+            f"touched; heal with the inventory with which it ran"
+        )
+
+
+def run_id(run_dir: Path, lines: list[Line]) -> str:
+    """Return the run's id from its journal or, without one, its folder's name."""
+    opened = next((line.data.get("run") for line in lines if line.kind == "run.open"), None)
+    return str(opened or run_dir.name.rpartition("-")[2])
+
+
+def by_danger(faults: list[OpenFault]) -> list[OpenFault]:
+    """Sort faults in the order of healing: the most dangerous first, and inner faults before outer ones."""
+    kinds = {fault.type: FAULTS.get(fault.type) for fault in faults}
+    danger = {name: Danger.FILES if kind is None else kind.danger for name, kind in kinds.items()}
+    return sorted(reversed(faults), key=lambda fault: danger[fault.type])
+
+
+def _once(tell: Callable[[str], None]) -> Callable[[str, str], None]:
+    """Return a function that tells what we wait for and see, without repeating itself."""
+    last = ""
+
+    def say(waiting_for: str, saw: str) -> None:
+        nonlocal last
+        text = f"{waiting_for}: {saw}" if saw else waiting_for
+        if text != last:
+            last = text
+            tell(text)
+
+    return say
+
+
+def _requested(lines: list[Line]) -> set[str]:
+    """Return the HA services that the run, or an earlier ``pveha heal``, asked HA to start, stop or disable."""
+    requests = [line.data.get("requested") for line in lines if line.kind == "note"]
+    return {str(sid) for sids in requests if isinstance(sids, list) for sid in sids}
+
+
+def _site_as_found(lines: list[Line]) -> Snapshot | None:
+    for line in reversed(lines):  # a run records the site again if it changed before the first fault
+        if line.kind == "snapshot" and line.data.get("as") == "found":
+            try:
+                return Snapshot.from_json(line.data["site"])
+            except (KeyError, TypeError, ValueError, AttributeError) as error:
+                raise EvidenceError(f"the snapshot in the journal cannot be used: {error}") from error
+    return None

@@ -1,0 +1,366 @@
+"""The fixtures for tests of the suites. Those that only tests of earlier versions use are in released_fixtures.py."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TypeVar
+
+import pytest
+
+from pytest_pveha.errors import PreflightRefused, SiteError, UnsafeTarget, UsageError
+from pytest_pveha.event import happening
+from pytest_pveha.faults.catalogue import Faults
+from pytest_pveha.handles import corosync
+from pytest_pveha.handles.bmc import Bmc
+from pytest_pveha.handles.cluster import Cluster
+from pytest_pveha.handles.guest import Guest, Guests, Nodes
+from pytest_pveha.handles.layout import Ways
+from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.site import Site
+from pytest_pveha.handles.storage_server import Served
+from pytest_pveha.handles.storage_server import served as served_storage
+from pytest_pveha.observe.observer import READ
+from pytest_pveha.run.current import open_run
+from pytest_pveha.run.site_checks import SiteChecks
+from pytest_pveha.scenario.claims import Claims
+from pytest_pveha.scenario.guest_homes import Homes, homes_of
+from pytest_pveha.scenario.objectives import Objectives
+from pytest_pveha.scenario.operator import Operator, Procedure, Step
+from pytest_pveha.scenario.policies import Policy, policy_of
+from pytest_pveha.scenario.roles import cast_side, leaders
+from pytest_pveha.scenario.scenario import Scenario
+from pytest_pveha.scenario.site_ceph import SiteCeph
+from pytest_pveha.scenario.site_guests import SiteGuests
+from pytest_pveha.scenario.site_nodes import SiteNodes
+from pytest_pveha.scenario.site_ring import SiteRing
+from pytest_pveha.selection.suite_test import LOST, suite_test
+
+Value = TypeVar("Value")
+
+# --- the site -----------------------------------------------------------------------------------------------------
+
+
+@pytest.fixture(scope="session")
+def site(pytestconfig: pytest.Config) -> Site:
+    """The whole site."""
+    return open_run(pytestconfig).site
+
+
+@pytest.fixture(scope="session")
+def cluster(site: Site) -> Cluster:
+    """The cluster by its API."""
+    return site.cluster
+
+
+@pytest.fixture(scope="session")
+def nodes(site: Site) -> SiteNodes:
+    """Every node of the inventory."""
+    return SiteNodes(site, site.nodes)
+
+
+@pytest.fixture(scope="session")
+def guests(site: Site) -> SiteGuests:
+    """Every HA guest of the inventory."""
+    return SiteGuests(site, site.guests)
+
+
+@pytest.fixture(scope="session")
+def ceph(pytestconfig: pytest.Config) -> SiteCeph:
+    """Hyper-converged Ceph. A test that uses it does not apply if the inventory has no ceph block."""
+    return SiteCeph(open_run(pytestconfig).observer)
+
+
+@pytest.fixture
+def ring(site: Site, pytestconfig: pytest.Config) -> SiteRing:
+    """The times of corosync's membership, which follow from the cluster's configuration."""
+    device = open_run(pytestconfig).declared.model.quorum_device is not None
+    return SiteRing.like(corosync.ring(site.cluster, site.clock.deadline(READ), device=device))
+
+
+@pytest.fixture
+def ways(site: Site) -> Ways:
+    """The network paths between the rooms (``between``), and to the quorum device's machine (``to_device``)."""
+    return Ways.of(site.layout)
+
+
+@pytest.fixture
+def homes(site: Site, request: pytest.FixtureRequest) -> Homes:
+    """The nodes to which HA's rules bring each guest back."""
+    return _as_before(request, "homes", lambda: homes_of(site))
+
+
+# --- the targets of a test: it runs once for each that the scope takes ----------------------------------------------
+
+
+@pytest.fixture
+def node(site: Site, request: pytest.FixtureRequest) -> Node:
+    """One node."""
+    return site.nodes[request.param]
+
+
+@pytest.fixture
+def bmc(node: Node) -> Bmc:
+    """The BMC of ``node``."""
+    if node.bmc is None:
+        raise UsageError(f"node {node.name} has no BMC in the inventory; add nodes.{node.name}.bmc")
+    return node.bmc
+
+
+@pytest.fixture
+def guest(guests: Guests, request: pytest.FixtureRequest) -> Guest:
+    """One HA guest."""
+    return next(guest for guest in guests if guest.sid == request.param)
+
+
+@pytest.fixture
+def home(site: Site, guest: Guest) -> Node:
+    """The node on which ``guest`` runs when the test begins."""
+    return SiteGuests(site, site.guests).home_of(guest)
+
+
+@pytest.fixture
+def protected(guest: Guest, site: Site, objectives: Objectives) -> Guest:
+    """``guest``, if it must be backed up. The test does not apply to a tier that needs no backup."""
+    tiers = site.backups.block.tiers if site.backups is not None else ()
+    if tiers and guest.tier not in tiers:
+        pytest.skip(f"not applicable: guests of tier {guest.tier} need no backup (backup.tiers)")
+    if objectives.restore_rto is None:
+        pytest.skip("not proven: no time is promised for a restore; set objectives.restore_rto")
+    return guest
+
+
+@pytest.fixture
+def link(request: pytest.FixtureRequest) -> int:
+    """The number of one corosync link."""
+    return int(request.param)
+
+
+@pytest.fixture
+def feed(request: pytest.FixtureRequest) -> str:
+    """The name of a power feed that is the only one of some nodes, but not of all."""
+    return str(request.param)
+
+
+@pytest.fixture
+def switch(request: pytest.FixtureRequest) -> str:
+    """The name of a switch that is the only path of a corosync link, or to the quorum device."""
+    return str(request.param)
+
+
+@pytest.fixture
+def served(site: Site, request: pytest.FixtureRequest) -> Served:
+    """One shared storage of the inventory, as the nodes have it now."""
+    return served_storage(site, str(request.param), lambda: site.clock.deadline(READ))
+
+
+# --- the nodes that play the role of a test: chosen when it begins, and on record -----------------------------------
+
+
+@pytest.fixture
+def victim(site: Site, pytestconfig: pytest.Config, request: pytest.FixtureRequest) -> Node:
+    """The node that the test breaks."""
+    (name,) = _cast(site, pytestconfig, request)
+    return site.nodes[name]
+
+
+@pytest.fixture
+def minority(site: Site, pytestconfig: pytest.Config, request: pytest.FixtureRequest) -> Nodes:
+    """The nodes that the test cuts off. The others stay quorate."""
+    return Nodes(site.nodes[name] for name in _cast(site, pytestconfig, request))
+
+
+@pytest.fixture
+def room(site: Site, pytestconfig: pytest.Config, request: pytest.FixtureRequest) -> Nodes:
+    """All nodes of one room: the CRM master's, or the other one."""
+    return Nodes(site.nodes[name] for name in _cast(site, pytestconfig, request))
+
+
+@pytest.fixture
+def pair(nodes: SiteNodes, pytestconfig: pytest.Config) -> tuple[Node, Node]:
+    """Two neighbours in corosync's ring, for a long cut.
+
+    A cut at the node with the lowest id resets the whole site. The scope ``covering`` does that only once, in the loss
+    of quorum, so it avoids this node.
+    """
+    return nodes.last_neighbours() if open_run(pytestconfig).asked.scope == "covering" else nodes.neighbours()
+
+
+def _cast(site: Site, config: pytest.Config, request: pytest.FixtureRequest) -> tuple[str, ...]:
+    """Return the nodes that play the test's role, and put them on record."""
+    cast = _as_before(request, "cast", lambda: _choose(site, request))
+    test = suite_test(request.node)
+    assert test is not None
+    expected = test.declared.expected if test.declared is not None else 0.0
+    open_run(config).begin(test.id, test.title, expected, {str(request.param): ", ".join(cast)})
+    return cast
+
+
+def _choose(site: Site, request: pytest.FixtureRequest) -> tuple[str, ...]:
+    """Return the nodes that play the role now. If no node could play it, another node becomes CRM master first."""
+    role: str = request.param
+    manager = site.cluster.leading(site.clock.deadline(READ))
+    names, rooms, master = site.nodes.names, site.layout.rooms, manager.master
+    busy = manager.having(site.guests.sids)
+    needed = busy if LOST & {*request.fixturenames} else {}
+    if "procedure" in request.fixturenames and (replication := open_run(request.config).declared.model.replication):
+        needed = manager.having(replication.guests)  # the runbook is about the loss of their room
+    if to := leaders(role, names, master, needed, rooms):
+        reason = f"{master}, {_WRONG_MASTER[role]}"
+        master = _make_master(site.nodes.only(*(site.nodes[name] for name in to)), site, request, reason)
+    test = suite_test(request.node)
+    families = test.declared.families if test is not None and test.declared is not None else ()
+    earlier = open_run(request.config).cast
+    of = "" if test is None else test.of_all_roles
+    cast = cast_side(role, names, master, busy, rooms, earlier.hits(of, families))
+    if cast is None:
+        raise SiteError(f"no node of the inventory plays {role}; the CRM master is {master or '(none)'}")
+    earlier.note(of, families, cast)
+    return cast
+
+
+def _as_before(request: pytest.FixtureRequest, name: str, compute: Callable[[], Value]) -> Value:
+    """Return the value, or what it was before the event that the test judges."""
+    event = happening(request)
+    return compute() if event is None else event.once(name, compute)
+
+
+_WRONG_MASTER = {
+    "room-with-master": "the tiebreaker, and so in neither of the two rooms",
+    "other-room": "in the room whose loss the runbook describes",
+    "crm-master": "which has no HA guest of the inventory",
+    "other-1": "which alone has HA guests of the inventory",
+}
+"""Role → why no node can play it while this node is CRM master."""
+
+
+def _make_master(to: Nodes, site: Site, request: pytest.FixtureRequest, old: str) -> str:
+    """Make one of these nodes CRM master and return its name; skip the test if that is impossible or not allowed.
+
+    Args:
+        old: the present master, and what is wrong with it.
+    """
+    whole, in_event = open_run(request.config), happening(request) is not None
+    # the fixture run of a test that judges an event can only claim, and the event needs its victim first
+    run: Scenario = whole.run(request.getfixturevalue("objectives")) if in_event else request.getfixturevalue("run")
+    try:
+        run.hand_over(to)
+    except (UnsafeTarget, PreflightRefused, SiteError) as error:
+        pytest.skip(
+            f"not proven: the CRM master is {old}, and it was not moved: {error}. To move it, type there `systemctl "
+            "stop pve-ha-crm`, and `systemctl start pve-ha-crm` once `ha-manager status` names another master"
+        )
+    if in_event:
+        whole.finish()
+    return site.cluster.leading(site.clock.deadline(READ)).master
+
+
+# --- what the victim must have: a plan reads these fixtures, too ----------------------------------------------------
+
+
+@pytest.fixture
+def lost(site: Site, guests: Guests, victim: Node, request: pytest.FixtureRequest) -> Guests:
+    """The HA guests that run on ``victim`` before it is broken. There may be none."""
+
+    def on_victim() -> Guests:
+        services = site.cluster.manager(site.clock.deadline(READ)).services
+        return Guests(guest for guest in guests if guest.sid in services and services[guest.sid].node == victim.name)
+
+    return _as_before(request, "lost", on_victim)
+
+
+@pytest.fixture
+def residents(lost: Guests, victim: Node) -> Guests:
+    """The HA guests that run on ``victim`` before it is broken. The test is skipped if there are none."""
+    if not lost:
+        pytest.skip(f"not proven: no HA guest of the inventory runs on {victim.name}")
+    return lost
+
+
+@pytest.fixture
+def max_workers(site: Site, nodes: Nodes, victim: Node, residents: Guests) -> int:
+    """How many guests a node starts at a time. The test applies only if some of ``residents`` must wait for others."""
+    workers = site.cluster.max_workers(site.clock.deadline(READ))
+    at_once = workers * (len(nodes) - 1)
+    if len(residents) <= at_once:
+        pytest.skip(
+            f"not applicable: {victim.name}, the fullest node, runs {len(residents)} HA guests of the inventory, and "
+            f"the others start {at_once} at once (max_workers {workers})"
+        )
+    return workers
+
+
+@pytest.fixture
+def idle(site: Site, minority: Nodes) -> Nodes:
+    """``minority``, if its nodes run no HA guest. Otherwise the test does not apply."""
+    manager = site.cluster.manager(site.clock.deadline(READ))
+    if busy := [name for name in minority.names if manager.at_work(name)]:
+        pytest.skip(f"not applicable: HA guests run on {', '.join(busy)}")
+    with_stopped = {service.node for service in manager.services.values()}
+    guarding = [name for name in minority.names if name in manager.lrms and manager.lrms[name].guarded]
+    if held := [name for name in guarding if name in with_stopped]:  # its LRM never releases the lock
+        pytest.skip(f"not applicable: HA guards {', '.join(held)} for guests that are stopped there")
+    return minority
+
+
+# --- promises and people --------------------------------------------------------------------------------------------
+
+
+@pytest.fixture
+def objectives(pytestconfig: pytest.Config, request: pytest.FixtureRequest) -> Objectives:
+    """What the inventory promises in this scenario."""
+    return Objectives(open_run(pytestconfig).declared, request.node.originalname.removeprefix("test_"))
+
+
+@pytest.fixture
+def policy(site: Site, residents: Guests, victim: Node, objectives: Objectives) -> Policy:
+    """The site's shutdown policy, and what it promises the guests of ``victim``."""
+    return policy_of(site, residents, victim, objectives)
+
+
+@pytest.fixture
+def checks(pytestconfig: pytest.Config) -> SiteChecks:
+    """Readiness checks that need the inventory or earlier runs, for ``run.check``."""
+    return SiteChecks(open_run(pytestconfig))
+
+
+@pytest.fixture
+def operator(pytestconfig: pytest.Config) -> Operator:
+    """A person, who is asked to do what no machine can do."""
+    return Operator(open_run(pytestconfig).observer)
+
+
+@pytest.fixture
+def procedure(pytestconfig: pytest.Config) -> Procedure:
+    """The runbook's steps for a failover by hand. The test is skipped if the inventory has no steps or no runbook."""
+    model = open_run(pytestconfig).declared.model
+    steps = model.replication.steps if model.replication is not None else ()
+    if not any(not step.back for step in steps) or model.organisation is None:
+        pytest.skip("not proven: the inventory has no replication.steps, or no organisation.runbook that they are of")
+    there, back = (
+        tuple(Step(step.name, step.text, step.within) for step in steps if step.back is returning)
+        for returning in (False, True)
+    )
+    return Procedure(model.organisation.runbook.name, there, back)
+
+
+# --- the scenario ---------------------------------------------------------------------------------------------------
+
+
+@pytest.fixture
+def run(pytestconfig: pytest.Config, objectives: Objectives, request: pytest.FixtureRequest) -> Scenario | Claims:
+    """The scenario: watch, expect, claim. When the test ends, the site is healed and compared with how it was.
+
+    A test that judges an event can only claim.
+    """
+    run = open_run(pytestconfig)
+    if happening(request) is not None:
+        return Claims(run.observer)
+    return run.run(objectives)
+
+
+@pytest.fixture
+def faults(run: Scenario | Claims) -> Faults:
+    """Ways to break things. Each is healed when its ``with`` block ends."""
+    if isinstance(run, Claims):
+        raise UsageError("the test judges an event, so it may break nothing else; break it in a test of its own")
+    return Faults(run)

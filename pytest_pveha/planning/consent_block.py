@@ -1,0 +1,92 @@
+"""The ``consent`` block that a plan needs, ready to be pasted into the inventory."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterable, Iterator
+from datetime import datetime, timedelta
+
+from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.inventory.people import FAULT_KINDS
+from pytest_pveha.run.plan import Document, Scene
+
+RESERVE = 1.25
+"""How much longer than the estimate the window is."""
+STEP = timedelta(minutes=30)
+
+
+def consent_block(
+    inventory: Inventory, document: Document, scene: Scene, seconds: float, now: datetime
+) -> Iterator[str]:
+    """Yield the block's lines. What a person must decide is left empty, so that the inventory is refused until then.
+
+    Args:
+        document: the plan.
+        scene: the site for which it was made.
+        seconds: how long the plan takes.
+        now: with the time zone for the window.
+    """
+    given, model = inventory.model.consent, inventory.model
+    tests = [test for test in document["tests"] if test["destructive"]]
+    never = {*given.never_touch.nodes, *given.never_touch.guests} if given is not None else set[str]()
+    hit = {target["name"] for test in tests for target in test["targets"]}
+    if any(test["role"] and test["role"] not in hit for test in tests):  # nodes play roles anew when a test begins
+        hit |= model.nodes.keys()
+    known = {guest.id for guest in model.guests}
+    beside = {guest.id for guest in scene.guests if guest.id not in known} if hit & model.nodes.keys() else set[str]()
+    begin, end = _window(inventory, seconds, now)
+    yield "consent:"
+    yield "  destructive: true"
+    yield f"  cluster: {_text(document['cluster'])}"
+    yield f"  node_digest: {document['node_digest']}"
+    yield f"  granted_by: {_text(given.granted_by) if given else '  # who allows it'}"
+    yield f"  ticket: {_text(given.ticket) if given else '  # the change ticket'}"
+    yield f"  not_before: {begin.isoformat(timespec='seconds')}"
+    yield f"  not_after: {end.isoformat(timespec='seconds')}"
+    families = {family for test in tests for family in test["families"]}
+    yield f"  faults: {_list(family for family in FAULT_KINDS if family in families)}"
+    yield f"  targets: {_list(sorted(hit - never))}"
+    yield f"  site_reset: {_flag(any(test['site_reset'] for test in tests))}"
+    yield f"  combined: {_flag(any(test['combined'] for test in tests))}"
+    if not document["connected"]:
+        yield "  # bystanders: not known without a connection to the site"
+    elif beside - never:
+        yield f"  bystanders: {_list(sorted(beside - never))}"
+    if given is None:
+        return
+    if never:
+        yield "  never_touch:"
+        yield f"    guests: {_list(given.never_touch.guests)}"
+        yield f"    nodes: {_list(given.never_touch.nodes)}"
+    if "storage_cut" in given.model_fields_set:
+        yield f"  storage_cut: {given.storage_cut:g} s"
+    if given.after_first_loss is not None:
+        yield f"  after_first_loss: {given.after_first_loss}"
+    if given.approval is not None:
+        yield "  approval:"
+        yield f"    file: {_text(str(given.approval.file))}"
+        yield f"    allowed_signers: {_text(str(given.approval.allowed_signers))}"
+
+
+def _window(inventory: Inventory, seconds: float, now: datetime) -> tuple[datetime, datetime]:
+    """Return the consent's window if it is still to come and long enough; otherwise one that is."""
+    given = inventory.model.consent
+    needed = STEP * -(-timedelta(seconds=seconds * RESERVE) // STEP or -1)
+    if given is not None and now < given.not_before:
+        return given.not_before, max(given.not_after, given.not_before + needed)
+    begin = now.replace(minute=0, second=0, microsecond=0) + timedelta(hours=1)
+    return begin, begin + needed
+
+
+def _text(value: str) -> str:
+    """Return the text as YAML, in quotes unless it is a plain word."""
+    return value if re.fullmatch(r"[A-Za-z][A-Za-z0-9._/-]*( [A-Za-z0-9._/-]+)*", value) else json.dumps(value)
+
+
+def _list(values: Iterable[str]) -> str:
+    return f"[{', '.join(map(_text, values))}]"
+
+
+def _flag(value: bool) -> str:
+    return str(value).lower()

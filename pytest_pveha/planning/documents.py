@@ -1,0 +1,71 @@
+"""Requirements of a run besides the site: a key that signs its evidence, a runbook, and promised times."""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import Callable, Iterator
+from datetime import date
+from pathlib import Path
+
+from pytest_pveha.errors import PvehaError
+from pytest_pveha.evidence import sshsig
+from pytest_pveha.evidence.seal import NO_KEY
+from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.observe.answer import Answer, no, yes
+from pytest_pveha.planning.answer import PreflightAnswer
+from pytest_pveha.readiness import organisation
+
+Key = Callable[[Path], Path | None]
+"""Returns the path of the signing key; writes it into that folder if it isn't in a file. None if there is no key."""
+
+
+def ask_papers(inventory: Inventory, today: date, key: Key, *, unnamed: bool = False) -> Iterator[PreflightAnswer]:
+    """Yield an answer for each requirement that the inventory names. None of them blocks a test.
+
+    Args:
+        today: the site's date.
+        unnamed: also answer "no" for a signing key and a runbook that the inventory doesn't name.
+    """
+    signs = ask_signature(inventory, key)
+    if signs is None and unnamed:
+        signs = no(NO_KEY)
+    if signs is not None:
+        saw = signs.saw if signs.verdict == "yes" else f"not yet: {signs.saw}"
+        yield PreflightAnswer(signs.verdict, "The evidence will be signed", saw, blocks=False)
+    if unnamed or inventory.model.organisation is not None:
+        runbook = _ask_runbook(inventory, today)
+        yield PreflightAnswer(runbook.verdict, organisation.RUNBOOK, runbook.saw, blocks=False)
+    backup = inventory.model.backup
+    if backup is not None and backup.restore is not None:
+        promised = inventory.model.objectives.restore_rto
+        answer = (
+            no("none, so a restore can't prove anything; set objectives.restore_rto")
+            if promised is None
+            else yes(f"within {promised:g} s")
+        )
+        yield PreflightAnswer(answer.verdict, "The inventory promises a time for restores", answer.saw, blocks=False)
+
+
+def _ask_runbook(inventory: Inventory, today: date) -> Answer:
+    block = inventory.model.organisation
+    if block is None:
+        return no("the inventory names none; set organisation.runbook")
+    path = inventory.file(block.runbook)
+    return organisation.known(path, block.acknowledged_by, block.acknowledged_on, block.revalidate_every, today)
+
+
+def ask_signature(inventory: Inventory, key: Key) -> Answer | None:
+    """Return whether that key can sign, by a test signature; None if there is no key."""
+    try:
+        with tempfile.TemporaryDirectory(prefix="pveha-") as place:
+            path = key(Path(place))
+            if path is None:
+                return None
+            identity = inventory.model.evidence.signer
+            if identity is None:
+                return no("there is a key but no signer; set evidence.signer, usually to an e-mail address")
+            sshsig.allowed_signers(identity, path)
+            sshsig.sign(b"pveha check", path)
+    except (PvehaError, OSError) as error:
+        return no(str(error))
+    return yes(f"by {identity}")

@@ -1,0 +1,31 @@
+"""Check by the cluster's lease, and by the nodes' copies, whether another run is in the way."""
+
+from __future__ import annotations
+
+from pytest_pveha.faults.safety.dead_man import remembered
+from pytest_pveha.handles.cluster_lease import lease_holder
+from pytest_pveha.handles.site import Site
+from pytest_pveha.healing.heal_all import may_live
+from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.observe.answer import Answer, no, yes
+from pytest_pveha.planning.answer import PreflightAnswer, answer_to
+
+
+def ask_others(inventory: Inventory, site: Site) -> PreflightAnswer:
+    """Return one answer. With any answer but yes, a run would end before its first destructive test."""
+    heal = f"type: pveha heal --inventory {inventory.path}"
+
+    def ask() -> Answer:
+        holder = lease_holder(site.lease_on, site.clock, site.lease_folder)
+        if holder is not None:
+            if not may_live(site, holder):
+                return no(f"{holder} has ended but still holds it, so no other run can begin; {heal}")
+            return no(
+                f"{holder} holds it, so no other run can begin; wait until that run has ended, or, if its machine is "
+                f"dead, type: pveha lease {inventory.path} --break"
+            )
+        if left := sorted(remembered(site)):
+            return no(f"its nodes remember run {', '.join(left)}, which left a fault unhealed; {heal}")
+        return yes("no run holds it, and no run left anything on its nodes")
+
+    return answer_to("The cluster is free for a run", ask)

@@ -1,0 +1,424 @@
+"""What the selected tests would do to the site: their plan, consent, approval and estimated time."""
+
+from __future__ import annotations
+
+import tempfile
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from itertools import islice
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pytest_pveha.clock import Clock, LiveClock
+from pytest_pveha.errors import PvehaError, SiteError, UnsafeTarget
+from pytest_pveha.faults.shutdown import CleanPowerOff
+from pytest_pveha.history import plain
+from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.inventory import consent_refusal
+from pytest_pveha.judge.coverage import plain_role
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.planning.answer import PreflightAnswer
+from pytest_pveha.planning.consent_block import consent_block
+from pytest_pveha.planning.documents import ask_papers
+from pytest_pveha.planning.losses import ask_losses
+from pytest_pveha.planning.other_runs import ask_others
+from pytest_pveha.planning.rights import ask_rights
+from pytest_pveha.readiness.checks import run_checks
+from pytest_pveha.readiness.organisation import date_of
+from pytest_pveha.report.plan import plan_lines
+from pytest_pveha.report.words import length
+from pytest_pveha.run.approval import Approved, approved, needed
+from pytest_pveha.run.backup_jobs import due, moment
+from pytest_pveha.run.first_loss import losses
+from pytest_pveha.run.folder import signing_key
+from pytest_pveha.run.plan import (
+    Document,
+    Scene,
+    Subject,
+    canonical,
+    declared_scene,
+    digest,
+    live_scene,
+    plan,
+    proves,
+    refusals,
+    usual_time,
+)
+from pytest_pveha.run.read_only import visited
+from pytest_pveha.run.run_plan import Plan
+from pytest_pveha.run.stop_requests import WINDOW_END
+from pytest_pveha.scenario.ceph import outlook
+from pytest_pveha.scenario.objectives import LIVE, WITHOUT_QUORUM
+from pytest_pveha.selection.order import Risk, risk
+from pytest_pveha.selection.suite_test import SuiteTest
+from pytest_pveha.selection.targets import switches
+from pytest_pveha.whole_files import rewrite
+
+DAY = 86400.0
+
+USUAL_WORKERS = 4
+"""The number of guests that a node starts at a time by default (pvesh get /cluster/options, max_workers)."""
+
+TARGETS = {
+    "victim": "role",
+    "minority": "role",
+    "room": "role",
+    "node": "node",
+    "guest": "guest",
+    "feed": "feed",
+    "switch": "switch",
+    "served": "storage",
+}
+"""Fixture that names a target → what the plan calls this target."""
+
+
+def to_prove(tests: Iterable[SuiteTest], inventory: Inventory) -> list[dict[str, Any]]:
+    """Return what these tests could prove: for each fault and role a row with the nodes, guests or others concerned."""
+    subjects = {
+        "nodes": list(inventory.model.nodes),
+        "guests": [guest.id for guest in inventory.model.guests],
+        "storages": list(inventory.model.storages),
+        "switches": switches(inventory),
+    }
+    rows: dict[tuple[str, str], dict[str, Any]] = {}
+    for test in tests:
+        kinds = sorted({proves(kind) for kind in test.declared.breaks}) if test.declared else []
+        side = str(test.params.get("victim") or test.params.get("minority") or "")
+        role = plain_role(side) if len(kinds) == 1 else ""
+        for kind, of in kinds:
+            rows[kind, role] = {"fault": kind, "role": role, "of": of, "subjects": subjects[of]}
+    return [rows[key] for key in sorted(rows)]
+
+
+@dataclass(frozen=True, slots=True)
+class Estimate:
+    """How long the destructive tests of a run will take, in the site's time."""
+
+    seconds: float = 0.0
+    tests: int = 0
+    learned: int = 0
+    """The number of tests whose time is known from an earlier run on this site."""
+    silent: int = 0
+    """The number of tests without an estimate."""
+    usual: int = 0
+    """The number of tests whose marks name only faults: the time that such faults usually take counts."""
+
+    def __str__(self) -> str:
+        if not self.tests:
+            return "nothing that takes time"
+        sources = [f"{self.learned} as they took here before"] * bool(self.learned)
+        rest = self.tests - self.learned - self.usual - self.silent
+        sources += [f"{rest} as declared"] * bool(rest)
+        sources += [f"{self.usual} as such faults take"] * bool(self.usual)
+        sources += [f"{self.silent} not known"] * bool(self.silent)
+        return f"about {length(self.seconds)} for {self.tests} test{'s' * (self.tests > 1)} ({', '.join(sources)})"
+
+
+def seconds_of(test: SuiteTest, known: Mapping[str, float]) -> float:
+    """Return how long the test takes, or the event that it judges; 0 if that is unknown.
+
+    Args:
+        known: test or event → seconds, from earlier runs.
+    """
+    if test.declared is None:
+        return 0.0
+    return known.get(plain(test.event or test.id), test.declared.expected or usual_time(test.declared))
+
+
+def estimate(tests: Iterable[SuiteTest], known: Mapping[str, float], scene: Scene | None = None) -> Estimate:
+    """Estimate the time of these tests: from earlier runs on this site, otherwise from their marks.
+
+    Args:
+        known: test → seconds, from earlier runs.
+        scene: where the guests are now, if known. Tests that will find nothing to do there take no time.
+    """
+    total = Estimate()
+    for test in _taking_time(tests, scene):
+        declared = test.declared
+        assert declared is not None
+        before, usual = known.get(plain(test.event or test.id)), usual_time(declared)
+        total = Estimate(
+            total.seconds + seconds_of(test, known),
+            total.tests + 1,
+            total.learned + (before is not None),
+            total.silent + (before is None and not declared.expected and not usual),
+            total.usual + (before is None and not declared.expected and bool(usual)),
+        )
+    return total
+
+
+def _taking_time(tests: Iterable[SuiteTest], scene: Scene | None) -> Iterator[SuiteTest]:
+    """Yield the tests that will break something. Of those that judge the same event, that is the first one."""
+    played: set[str] = set()
+    for test in tests:
+        applies = test.declared is not None and (scene is None or _finds_its_scene(test, scene))
+        if applies and (test.event or test.id) not in played:
+            played.add(test.event or test.id)
+            yield test
+
+
+def with_ceph(scene: Scene, observer: Observer, tests: Iterable[SuiteTest]) -> Scene:
+    """Add to the scene whether Ceph can lose two hosts, if one of the tests needs that."""
+    site = observer.site
+    if not site.has_ceph or all(test.losses < 2 for test in tests):
+        return scene
+    try:
+        return replace(scene, spares_two=outlook(observer, *islice(site.nodes, 2)).told.serves is not False)
+    except SiteError:  # the estimate is then too long, and the readiness checks say why
+        return scene
+
+
+def _finds_its_scene(test: SuiteTest, scene: Scene) -> bool:
+    """Return whether the site has what the test needs: a node without HA guests, with some or many, or spare copies."""
+    if test.losses > 1 and not scene.spares_two:
+        return False
+    guests_on = Counter(guest.node for guest in scene.guests if guest.ha)
+    if "idle" in test.fixtures:
+        return any(not guests_on[node] for node in scene.nodes)
+    if "max_workers" in test.fixtures:
+        return max(guests_on.values(), default=0) > USUAL_WORKERS * (len(scene.nodes) - 1)
+    return bool(guests_on) or not {"residents", "stranded"} & test.fixtures
+
+
+def unconsented(test: SuiteTest, inventory: Inventory) -> str | None:
+    """Return why the inventory's consent does not cover this test, whatever state the site is in; None if it may."""
+    declared = test.declared
+    if declared is None:
+        return None
+    target = next((str(test.params[name]) for name in ("node", "guest") if name in test.params), None)
+    for family in declared.families or (None,):
+        refused = consent_refusal(
+            inventory,
+            now=LiveClock().utc(),
+            cluster_name=None,
+            node_names=None,
+            fault=family,
+            target=target,
+            site_reset=declared.site_reset,
+            combined=declared.combined,
+        )
+        if refused is not None:
+            return refused
+    return None
+
+
+def only_plans(config: pytest.Config) -> bool:
+    """Return whether pytest shall only plan the run (``--pveha-plan``)."""
+    return bool(config.getoption("--pveha-plan"))
+
+
+def outages(inventory: Inventory) -> dict[str, str]:
+    """Return for each risk how long its tests allow guests to be down, in words."""
+    tiers = inventory.model.objectives.tiers
+    rtos = sorted({tiers[guest.tier].rto for guest in inventory.model.guests})
+    if not rtos:
+        return {}
+    rto = f"their RTO ({' to '.join(dict.fromkeys(map(length, (rtos[0], rtos[-1]))))})"
+    words = dict.fromkeys(Risk, f"HA guests may be down for {rto}")
+    words[Risk.PLANNED] = f"migrating VMs may pause for {LIVE:g} s, others for {rto}, plus the boot if frozen"
+    words[Risk.QUORUM] = f"all guests may be down for up to {length(WITHOUT_QUORUM)}"
+    return {str(level): text for level, text in words.items() if level > Risk.RESTORE}
+
+
+def fencing_mails(document: Document, played: Iterable[SuiteTest]) -> Iterator[str]:
+    """Yield a line about the e-mails that Proxmox VE will send during these tests.
+
+    HA sends one when it begins to fence a node with services, and one when that has succeeded (pve-ha-manager,
+    HA/NodeStatus.pm, fence_node). By the default shutdown policy it also fences a node that was powered off cleanly.
+    """
+    kinds = {CleanPowerOff.kind, *(fault.kind for fault in losses())}
+    rows = {row["id"]: row for row in document["tests"]}
+    count = 0
+    for test in played:
+        row = rows[test.id]
+        if kinds & {*row["breaks"]}:
+            hosting = sum(any(guest["ha"] for guest in document["down"][target["name"]]) for target in row["targets"])
+            one_of = str(row["role"]).startswith(("other-", "crm-master", "fullest")) and "+" not in str(row["role"])
+            count += min(hosting, max(1, test.losses)) if one_of else hosting
+    if count:
+        yield f"expect up to {2 * count} fencing e-mails: Proxmox VE sends two for each node that HA fences"
+
+
+class Preview:
+    """Says before a run what its tests will break, and whether consent, approval and site allow it."""
+
+    def __init__(self, config: pytest.Config, inventory: Inventory) -> None:
+        self._config = config
+        self._inventory = inventory
+
+    def document(self, asked: Plan, tests: Sequence[SuiteTest], scene: Scene) -> Document:
+        """Return the plan of these tests for a site in that state."""
+        return plan(
+            self._inventory,
+            scene,
+            asked.scope,
+            [_subject(test) for test in tests],
+            not_selected=asked.not_selected,
+            not_applicable=asked.not_applicable,
+            waived=asked.waived,
+            unprovable=asked.unprovable,
+        )
+
+    def approval(self, asked: Plan, tests: Sequence[SuiteTest]) -> Approved | None:
+        """Return the second person's signature for what these tests break; None if none is needed.
+
+        Raises:
+            UnsafeTarget: it is needed, and there is none, or not for this.
+        """
+        if not needed(self._inventory) or all(test.declared is None for test in tests):
+            return None
+        return self._approval(self.document(asked, tests, declared_scene(self._inventory)))
+
+    def _approval(self, document: Document) -> Approved:
+        with tempfile.TemporaryDirectory(prefix="pveha-") as place:
+            return approved(
+                self._inventory,
+                document["tests"],
+                now=LiveClock().utc(),
+                sealing_key=lambda: self._signing_key(Path(place)),
+            )
+
+    def tell(self, asked: Plan, tests: Sequence[SuiteTest]) -> tuple[list[str], bool]:
+        """Return the plan as lines of text, and whether all of it is granted now.
+
+        Writes the plan to the file that ``--pveha-plan-json`` names.
+
+        Raises:
+            pytest.UsageError, pytest.exit.Exception: the plan cannot be made or written.
+        """
+        try:
+            scene, document, objections, jobs = self._look(asked, tests)
+        except SiteError as error:
+            pytest.exit(f"not planned: {error}; --pveha-no-connect plans from the inventory alone", returncode=6)
+        except PvehaError as error:
+            raise pytest.UsageError(str(error)) from None
+        raw = canonical(document)
+        if given := self._config.getoption("--pveha-plan-json"):
+            path = self._config.invocation_params.dir / Path(given).expanduser()
+            try:
+                rewrite(path, raw)
+            except OSError as error:
+                raise pytest.UsageError(f"--pveha-plan-json {path}: {error.strerror}") from None
+        refused = refusals(document, self._inventory, LiveClock().utc())
+        missing = self._missing_approval(document)
+        known, played = asked.history.seconds, list(_taking_time(tests, scene))
+        expected = estimate(tests, known, scene)
+        lines = plan_lines(
+            document,
+            refused,
+            digest(raw),
+            approval=missing,
+            expected=str(expected),
+            seconds={test.event or test.id: seconds_of(test, known) for test in played},
+            outages=outages(self._inventory),
+            trouble=objections,
+            notices=[*self._short_window(expected.seconds), *fencing_mails(document, played), *jobs],
+            details=self._config.get_verbosity() > 0,
+        )
+        if self._config.getoption("--pveha-plan-consent"):
+            now = LiveClock().utc().astimezone()
+            lines += ["", *consent_block(self._inventory, document, scene, expected.seconds, now)]
+        return lines, not (missing or any(refused.values()) or any(objection.blocks for objection in objections))
+
+    def _short_window(self, seconds: float) -> Iterator[str]:
+        """Yield a line if the tests take longer than the consent's window."""
+        consent = self._inventory.model.consent
+        if consent is None or self._inventory.simulated:
+            return
+        window = (consent.not_after - max(consent.not_before, LiveClock().utc())).total_seconds()
+        usable = max(0.0, window - WINDOW_END)
+        if window > 0 and usable < seconds:
+            remedy = f'--pveha-within "{usable // 60:.0f} min" distributes them over several runs'
+            yield (
+                f"the window has {length(window)}, of which the last {length(WINDOW_END)} are kept for healing, so the "
+                f"last tests will be refused; {remedy if usable >= 60 else 'ask for a longer window'}"
+            )
+
+    def _missing_approval(self, document: Document) -> str | None:
+        """Return what is wrong with the second signature; empty if it is valid, None if none is needed."""
+        if not needed(self._inventory):
+            return None
+        try:
+            self._approval(document)
+        except UnsafeTarget as error:
+            return str(error)
+        return ""
+
+    def _look(
+        self, asked: Plan, tests: Sequence[SuiteTest]
+    ) -> tuple[Scene, Document, list[PreflightAnswer], list[str]]:
+        """Return the state of the site, the plan, the checks that did not pass, and the backup jobs to wait for."""
+        if self._config.getoption("--pveha-no-connect"):
+            scene = declared_scene(self._inventory)
+            return scene, self.document(asked, tests, scene), self.missing(tests, LiveClock()), []
+        with visited(self._inventory) as site:
+            scene = live_scene(site)
+            self._refuse_other_cluster(scene)
+            document = self.document(asked, tests, scene)
+            breaking = [test for test in document["tests"] if test["destructive"]]
+            hit = {target["name"] for test in breaking for target in test["targets"]}
+            observer = Observer(site, lambda kind, data: None)
+            jobs = self._jobs(observer) if breaking else []
+            answers = self._ask(observer, hit) if breaking else ()
+            troubles = [answer for answer in answers if answer.verdict in ("no", "cant_tell")]
+            return with_ceph(scene, observer, tests), document, troubles + self.missing(tests, site.clock), jobs
+
+    def _jobs(self, observer: Observer) -> list[str]:
+        """Return a line for the next backup job, if it begins before the consent ends, or within a day."""
+        consent = self._inventory.model.consent
+        left = DAY if consent is None else (consent.not_after - LiveClock().utc()).total_seconds()
+        try:
+            job = due(observer, DAY if self._inventory.simulated else left)
+        except SiteError as error:
+            return [f"when backup jobs begin isn't known: {error}"]
+        return [] if job is None else [f"backup job {job.id} begins at {moment(job.begins)}; tests wait until it ends"]
+
+    def _ask(self, observer: Observer, hit: Collection[str]) -> Iterator[PreflightAnswer]:
+        """Ask everything that ``pveha check`` asks before a run.
+
+        Args:
+            hit: the names of what the tests break.
+        """
+        yield ask_others(self._inventory, observer.site)
+        yield from ask_rights(self._inventory, observer)
+        for finding in run_checks(observer):
+            saw = finding.answer.saw + (f". {finding.check.advice}" if finding.answer.verdict == "no" else "")
+            yield PreflightAnswer(finding.answer.verdict, finding.check.title, saw)
+        yield from ask_losses(self._inventory, observer, [name for name in self._inventory.model.nodes if name in hit])
+
+    def missing(self, tests: Iterable[SuiteTest], clock: Clock) -> list[PreflightAnswer]:
+        """Return what is missing and can't be added after the run: a signing key, a runbook, an objective for restores.
+
+        Tests that only look need just the key.
+        """
+        answers = ask_papers(self._inventory, date_of(clock), self._signing_key, unnamed=True)
+        wanted = answers if any(test.declared is not None for test in tests) else islice(answers, 1)
+        return [answer for answer in wanted if answer.verdict != "yes"]
+
+    def _signing_key(self, place: Path) -> Path | None:
+        return signing_key(self._config, self._inventory, place)
+
+    def _refuse_other_cluster(self, scene: Scene) -> None:
+        declared = self._inventory.model.cluster.name
+        if scene.cluster != declared:
+            raise UnsafeTarget(
+                f"the site answers for cluster {scene.cluster!r}, the inventory is for {declared!r}: "
+                "wrong endpoint, or wrong inventory"
+            )
+
+
+def _subject(test: SuiteTest) -> Subject:
+    """Return the test as a plan lists it."""
+    named = {name: str(test.params[key]) for key, name in TARGETS.items() if key in test.params}
+    return Subject(
+        test.id,
+        test.title,
+        test.declared,
+        event=test.event,
+        of_all_roles=test.of_all_roles,
+        risk=str(risk(test)),
+        **named,
+    )

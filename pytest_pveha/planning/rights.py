@@ -1,0 +1,132 @@
+"""Check our API token's rights on every path that a run uses: a deeper role replaces those from above."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+
+from pytest_pveha.errors import SiteError
+from pytest_pveha.faults.fault import Reach
+from pytest_pveha.faults.restore_allowed import not_restorable
+from pytest_pveha.faults.safety.objections.ourselves import AGENT_ASKED, AGENT_USED, lacking, needs
+from pytest_pveha.handles.access import Right
+from pytest_pveha.handles.backups import Backups, unseen
+from pytest_pveha.handles.guest import Guest
+from pytest_pveha.handles.site import Site
+from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.observe.answer import Answer, no, yes
+from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.planning.answer import PreflightAnswer, answer_to
+from pytest_pveha.readiness.backups import protected
+
+_SEES_STORAGE = "Datastore.Audit|Datastore.AllocateSpace"
+"""Either privilege shows a storage (pve-storage 9.1.7, API2/Storage/Config.pm)."""
+_SEES_MAPPING = "Mapping.Audit|Mapping.Use|Mapping.Modify"
+"""Any of them shows a mapping (pve-manager 9.2, API2/Cluster/Mapping/PCI.pm)."""
+
+
+def ask_rights(inventory: Inventory, observer: Observer) -> Iterator[PreflightAnswer]:
+    """Yield an answer for the rights that every test needs, and one for each kind of test that needs more."""
+    site = observer.site
+    if not site.cluster.proxmox:
+        return
+    yield _line("may read the site, and heal it", site, partial(_always, site))
+    yield _line("sees the guests' disks and devices", site, partial(_hardware, site))
+    vms = [guest for guest in site.guests if guest.sid.startswith("vm:")]
+    if probed := [guest for guest in vms if guest.agent]:
+        yield _line("may ask the guests' agents", site, partial(_on, probed, AGENT_ASKED))
+    consent = inventory.model.consent
+    if inventory.simulated or (consent is not None and "maintenance" in consent.faults):
+        told_off = {(f"/nodes/{name}", "Sys.PowerMgmt") for name in site.nodes.names}
+        yield _line("may shut nodes down cleanly", site, lambda: told_off, blocks=False)
+    if canaries := [guest for guest in vms if guest.canary]:  # containers are reached over SSH
+        yield _line("may count the canaries' writes", site, partial(_on, canaries, AGENT_USED), blocks=False)
+    if site.backups is not None:
+        seen = answer_to(f"{_OURS} sees the guests' backups", partial(_backups, observer, site.backups), blocks=False)
+        yield seen
+        if site.backups.block.restore is not None and seen.verdict == "yes":
+            yield answer_to(f"{_OURS} may restore them", partial(_restores, observer, site.backups), blocks=False)
+
+
+_OURS = "Our API token"
+
+
+def _line(what: str, site: Site, needed: Callable[[], Iterable[Right]], *, blocks: bool = True) -> PreflightAnswer:
+    return answer_to(f"{_OURS} {what}", lambda: _needed(site, frozenset(needed())), blocks=blocks)
+
+
+def _needed(site: Site, needed: frozenset[Right]) -> Answer:
+    paths = sorted({path for path, _ in needed})
+    held = {path: site.cluster.privileges(path, site.clock.deadline(READ)) for path in paths}
+    if missing := lacking(held, needed):
+        return no(missing)
+    return yes(", ".join(sorted({privilege.partition("|")[0] for _, privilege in needed})) or "nothing is needed")
+
+
+def _always(site: Site) -> Iterator[Right]:
+    """Yield the rights for a fault that reaches every node, and those to see each node and guest.
+
+    PVE's lists omit guests that our token may not see, but the inventory and HA name them.
+    """
+    deadline = site.clock.deadline
+    guests = site.cluster.guests(deadline(READ))
+    yield from needs(guests, Reach(frozenset(site.nodes.names)))
+    for name in site.nodes.names:
+        yield f"/nodes/{name}", "Sys.Audit"
+    managed = site.cluster.ha_rules(deadline(READ)).resources
+    for sid in {*guests, *managed, *site.guests.sids}:
+        yield _path(sid), "VM.Audit"
+    for sid in {*managed, *site.guests.sids} - guests.keys():
+        yield _path(sid), "VM.PowerMgmt"
+
+
+def _hardware(site: Site) -> Iterator[Right]:
+    deadline = site.clock.deadline
+    rows = site.cluster.guests(deadline(READ))
+    for sid in site.guests.sids:
+        if sid not in rows:  # the answer before reports it
+            continue
+        hardware = site.cluster.hardware(sid, rows[sid].node, deadline(READ))
+        for storage in {drive.storage for drive in hardware.drives if drive.storage}:
+            yield f"/storage/{storage}", _SEES_STORAGE
+        for kind, name in hardware.mapped:
+            yield f"/mapping/{kind}/{name}", _SEES_MAPPING
+
+
+def _on(guests: Iterable[Guest], privilege: str) -> set[Right]:
+    return {(_path(guest.sid), privilege) for guest in guests}
+
+
+def _backups(observer: Observer, backups: Backups) -> Answer:
+    guests = [guest.sid for guest in protected(observer)]
+    hidden = backups.hidden(guests, observer.site.clock.deadline(READ))
+    return no(unseen(hidden)) if hidden else yes(f"those of {len(guests)} guests")
+
+
+def _restores(observer: Observer, backups: Backups) -> Answer:
+    """Check each guest's newest backup: the rights for a restore depend on the configuration in the backup."""
+    site, deadline = observer.site, observer.site.clock.deadline
+    terms = backups.block.restore
+    assert terms is not None
+    rows = site.cluster.guests(deadline(READ))
+    refused: dict[str, list[str]] = {}
+    count = 0
+    for guest in protected(observer):
+        node = terms.node or (rows[guest.sid].node if guest.sid in rows else next(iter(site.nodes.names)))
+        if not (backups_of := backups.of(guest.sid, node, deadline(READ))):
+            continue  # ask_backups() reports guests without a backup
+        copy = f"{guest.sid.partition(':')[0]}:{terms.ids[0]}"
+        if backups_of[0].key and not backups.key_on(site.nodes[node], deadline(READ)):
+            raise SiteError(f"the backup of {guest.sid} is encrypted, and {node} has no key to read its configuration")
+        settings = backups.settings(backups_of[0], node, deadline(READ))
+        inside = AGENT_USED if guest.canary or terms.checksum_file else AGENT_ASKED
+        if why := not_restorable(site, settings, copy, terms.storage, inside):
+            refused.setdefault(why, []).append(guest.sid)
+        count += 1
+    if refused:
+        return no("; ".join(f"{', '.join(sids)}: {why}" for why, sids in refused.items()))
+    return yes(f"{count} guests' newest backups")
+
+
+def _path(sid: str) -> str:
+    return f"/vms/{sid.partition(':')[2]}"

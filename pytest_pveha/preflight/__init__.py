@@ -1,1 +1,0 @@
-"""Questions about a run that ``pveha check`` and ``pveha plan`` answer before it begins."""

@@ -1,0 +1,178 @@
+"""A second person's signature under a plan: ``pveha approve`` makes it, and a run checks it before its first fault.
+
+A signature has no date. An approval expires with its plan, which contains the checksum of the inventory and the
+consent's window.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from pathlib import Path
+from typing import Any
+
+from pytest_pveha.errors import BadSignature, EvidenceError, PvehaError, UnsafeTarget, UsageError
+from pytest_pveha.evidence import sshsig
+from pytest_pveha.evidence.approved import NAMESPACE, PLAN, SUFFIX
+from pytest_pveha.evidence.manifest import write_durably
+from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.run.plan import Document, digest, parse
+
+_AGREED = ("role", "blast", "breaks", "families", "expected_seconds", "site_reset", "combined")
+"""The approved fields of a test. The run chooses the target of a role when the test begins, within the consent."""
+
+_AGAIN = "have the plan made and approved again"
+
+
+@dataclass(frozen=True, slots=True)
+class Approved:
+    """A plan with a valid signature."""
+
+    plan: bytes = field(repr=False)
+    signature: str = field(repr=False)
+    identity: str
+    fingerprint: str
+
+    def store(self, folder: Path) -> None:
+        """Write the plan and its signature, as they were checked, into the run folder."""
+        write_durably(folder / PLAN, self.plan.decode())
+        write_durably(folder / f"{PLAN}{SUFFIX}", self.signature)
+
+    def to_json(self) -> dict[str, str]:
+        """Return the fields for the line that opens the run, and for its verdict."""
+        return {"approved_by": self.identity, "key": self.fingerprint, "plan_digest": digest(self.plan)}
+
+
+def approve(plan: Path, key: Path, identity: str) -> tuple[Path, str]:
+    """Sign the plan; return the signature's path and the allowed_signers line that lets the key approve.
+
+    The signature lies beside the plan.
+
+    Raises:
+        UsageError: the file isn't a plan.
+        EvidenceError: the key can't sign.
+    """
+    raw = _read(plan, "the plan")
+    parse(raw, str(plan))
+    line = sshsig.allowed_signers(identity, key, namespace=NAMESPACE)
+    signature = sshsig.sign(raw, key, namespace=NAMESPACE)
+    sshsig.signers(raw, signature, line, namespace=NAMESPACE)
+    target = plan.with_name(plan.name + SUFFIX)
+    try:
+        write_durably(target, signature)
+    except OSError as error:
+        raise UsageError(f"{target}: cannot be written ({error.strerror})") from error
+    return target, line
+
+
+def needed(inventory: Inventory) -> bool:
+    """Return whether faults on this site need a second person's signature."""
+    consent = inventory.model.consent
+    return not inventory.simulated and consent is not None and consent.approval is not None
+
+
+def approved(
+    inventory: Inventory, tests: Sequence[Document], *, now: datetime, sealing_key: Callable[[], Path | None]
+) -> Approved:
+    """Return the approval that covers all destructive ones of these tests.
+
+    Args:
+        tests: the tests as a plan lists them.
+        sealing_key: returns the path of the key that seals the evidence.
+
+    Raises:
+        UnsafeTarget: no valid approval covers them. The message says which part fails; nothing was touched.
+    """
+    consent = inventory.model.consent
+    assert consent is not None
+    assert consent.approval is not None
+    where = f"{inventory.path}: consent.approval"
+    try:
+        signed = inventory.file(consent.approval.file)
+        raw = _read(signed.with_name(signed.name.removesuffix(SUFFIX)), "the plan")
+        signature = _read(signed, "the approval").decode("utf-8", errors="replace")
+        allowed = sshsig.allowed_text(_read(inventory.file(consent.approval.allowed_signers), "allowed_signers"))
+        approval = _signed(raw, signature, allowed, inventory, sealing_key)
+        refused = next(_objections(parse(raw, "the approved plan"), inventory, tests, now), None)
+    except (PvehaError, OSError) as error:
+        raise UnsafeTarget(f"{where}: {error}") from None
+    if refused is not None:
+        raise UnsafeTarget(f"{where}: {refused}")
+    return approval
+
+
+def _signed(
+    raw: bytes, signature: str, allowed: str, inventory: Inventory, sealing_key: Callable[[], Path | None]
+) -> Approved:
+    """Return the approval if its signer isn't the one who seals the evidence."""
+    try:
+        names = sshsig.signers(raw, signature, allowed, namespace=NAMESPACE)
+    except BadSignature as error:
+        raise BadSignature(f"the approval does not hold: {error}; have the plan approved (again)") from None
+    parts = sshsig.parse(signature)
+    identity, signer = names[0], inventory.model.evidence.signer
+    try:
+        key = sealing_key()
+        same = key is not None and sshsig.public_key(key) == parts.key_blob
+    except (PvehaError, OSError) as error:
+        raise EvidenceError(f"can't tell whether the approver and the signer are different people: {error}") from None
+    if same or (signer is not None and any(sshsig.matches(name, signer) for name in names)):
+        raise BadSignature(
+            f"approved by {identity} with {'the key' if same else 'the identity'} that also seals the evidence; "
+            "a second person must approve, with a key of their own"
+        )
+    return Approved(raw, signature, identity, parts.fingerprint)
+
+
+def _objections(plan: Document, inventory: Inventory, tests: Sequence[Document], now: datetime) -> Iterator[str]:
+    consent = inventory.model.consent
+    assert consent is not None
+    if plan.get("cluster") != consent.cluster:
+        yield f"the approved plan is for cluster {plan.get('cluster')}, this inventory for {consent.cluster}; {_AGAIN}"
+    window = {"not_before": consent.not_before.isoformat(), "not_after": consent.not_after.isoformat()}
+    if plan.get("window") != window or not consent.not_before <= now < consent.not_after:
+        yield (
+            f"the approved plan is for the window {_span(plan.get('window'))}, the consent's is {_span(window)}, and "
+            f"it is {now.isoformat(timespec='seconds')}; {_AGAIN}"
+        )
+    if plan.get("node_digest") != consent.node_digest:
+        yield f"the approved plan is for other nodes ({plan.get('node_digest')}) than the consent; {_AGAIN}"
+    yield from not_covered(plan, inventory.sha256, tests)
+
+
+def not_covered(plan: Document, inventory_sha256: str, tests: Sequence[Document]) -> Iterator[str]:
+    """Yield why an approved plan doesn't cover a run of these tests with that inventory."""
+    if plan.get("inventory_sha256") != inventory_sha256:
+        yield (
+            f"the inventory was changed since the plan was made: its checksum is {inventory_sha256}, "
+            f"the approved plan's {plan.get('inventory_sha256')}; {_AGAIN}"
+        )
+    left = Counter(_agreed(test) for test in plan["tests"])
+    left.subtract(_agreed(test) for test in tests if test["destructive"])
+    if strange := [test["id"] for test in tests if test["destructive"] and left[_agreed(test)] < 0]:
+        yield (
+            f"{', '.join(dict.fromkeys(strange))}: not in the approved plan, or it says now that it breaks something "
+            f"else; leave out what was not approved, or {_AGAIN}"
+        )
+
+
+def _agreed(test: Document) -> tuple[str, ...]:
+    return (str(test["id"]), *(repr(test.get(key)) for key in _AGREED))
+
+
+def _span(window: Any) -> str:
+    if not isinstance(window, dict):
+        return "of no consent"
+    return f"{window.get('not_before')} to {window.get('not_after')}"
+
+
+def _read(path: Path, what: str) -> bytes:
+    try:
+        return path.read_bytes()
+    except OSError as error:
+        raise UsageError(
+            f"{what}, {path}, cannot be read ({error.strerror}); "
+            "a plan is made by pveha plan INVENTORY --json PLAN, and approved by pveha approve PLAN"
+        ) from error

@@ -1,0 +1,54 @@
+"""How a test or an event ended, as the journal has it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+import pytest
+
+from pytest_pveha.errors import HealFailed, PvehaError
+from pytest_pveha.run.run import Run
+
+
+@dataclass(frozen=True, slots=True)
+class Ending:
+    """Outcome, class of the error, and reason."""
+
+    outcome: str
+    error: str | None
+    reason: str
+
+    @classmethod
+    def of(cls, error: BaseException | None, why: str = "") -> Ending:
+        """Describe the error; ``why`` is the reason for an interruption if it is known."""
+        if error is None:
+            return cls("passed", None, "")
+        outcome = "failed"
+        if isinstance(error, KeyboardInterrupt):
+            outcome = "interrupted"
+        elif isinstance(error, pytest.skip.Exception):
+            outcome = "skipped"
+        notes = "; ".join(getattr(error, "__notes__", []))
+        reason = (outcome == "interrupted" and why) or str(error) or type(error).__name__
+        return cls(outcome, class_name(error), f"{reason} ({notes})" if notes else reason)
+
+
+def class_name(error: BaseException) -> str:
+    """Return the name of the error's class as the journal has it."""
+    return "Skipped" if isinstance(error, pytest.skip.Exception) else type(error).__name__
+
+
+def finish(run: Run, error: BaseException | None) -> BaseException | None:
+    """Heal the site after a test or an event, and return what it ends with.
+
+    A site that cannot be healed outweighs any other error.
+    """
+    try:
+        run.finish()
+    except HealFailed as dirty:
+        if error is not None:
+            dirty.add_note(f"before that: {error}")
+        return dirty
+    except PvehaError as trouble:
+        return error or trouble
+    return error

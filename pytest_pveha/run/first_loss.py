@@ -1,0 +1,67 @@
+"""After a site's first loss of a node, ask a person whether the run goes on."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence, Set
+
+from pytest_pveha.errors import PreflightRefused, StopAsked
+from pytest_pveha.faults.catalogue import by_kind
+from pytest_pveha.faults.fault import Fault
+from pytest_pveha.observe.operator import ask_operator
+from pytest_pveha.observe.questions import Terminal
+from pytest_pveha.run.run import Run
+
+STEP = "go-on"
+"""The question's name for ``pveha answer``."""
+
+
+def losses() -> list[type[Fault]]:
+    """Return the faults after which a node is lost."""
+    return [fault for fault in by_kind().values() if fault.family == "power" or fault.may_reset]
+
+
+def is_first_loss(run: Run, last: Set[str | None]) -> bool:
+    """Return whether the last test took a node away, and neither an earlier test nor an accepted run did.
+
+    Args:
+        last: the ids of the last test and its event.
+    """
+    consent, lost = run.declared.model.consent, losses()
+    wish = consent.after_first_loss if consent is not None else None
+    if (wish or ("continue" if run.declared.simulated else "ask")) == "continue":
+        return False
+    proving = {fault.proves or fault.kind for fault in lost}
+    if any(proof.cell.fault in proving for proof in run.asked.history.proofs):
+        return False
+    names = {fault.__name__ for fault in lost}
+    types = {line.data["fault"]: line.data["type"] for line in run.journal.lines if line.kind == "fault.plan"}
+    hit = {
+        line.test
+        for line in run.journal.lines
+        if line.kind == "fault.inject" and types.get(line.data["fault"]) in names
+    }
+    return bool(hit) and hit <= last
+
+
+def refused(run: Run, terminal: Terminal, verdicts: Sequence[str], left: int) -> str | None:
+    """Ask whether to go on, and return why the run ends; None if it goes on.
+
+    Args:
+        verdicts: what the tests of that loss proved, one line each.
+        left: how many tests are left that break something.
+    """
+    way = "to go on without being asked, write `after_first_loss: continue` into the inventory's block consent"
+    if not terminal.listens:
+        return f"this was the site's first loss of a node, and there is no terminal to ask whether to go on; {way}"
+    text = "\n".join(
+        [
+            "This was the first loss of a node on this site.",
+            *verdicts,
+            f"Shall the run go on with {left} more destructive test{'' if left == 1 else 's'}?",
+        ]
+    )
+    try:
+        ask_operator(run.observer, STEP, text)
+    except (PreflightRefused, StopAsked) as error:
+        return f"after the site's first loss of a node: {error}"
+    return None

@@ -1,0 +1,85 @@
+"""Who heals if this run dies: the register of open runs, the nodes' own memory, and a supervisor."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Callable
+
+from pytest_pveha import __version__
+from pytest_pveha.errors import Unrecorded
+from pytest_pveha.faults.safety.dead_man import Keeping
+from pytest_pveha.faults.safety.session import tell_fired
+from pytest_pveha.healing import supervisor
+from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.observe.state.snapshot import Snapshot
+from pytest_pveha.record.open_runs import OpenRuns, open_faults
+from pytest_pveha.record.operator_questions import Question, Said
+from pytest_pveha.run.run_journal import RunJournal
+
+
+class HealRegister:
+    """This run's entries, while it may have anything to heal."""
+
+    def __init__(
+        self,
+        inventory: Inventory,
+        runs: OpenRuns,
+        journal: RunJournal,
+        keeping: Keeping,
+        stop_asked: Callable[[], str | None],
+    ) -> None:
+        self._inventory = inventory
+        self._runs = runs
+        self._journal = journal
+        self._keeping = keeping
+        self.stop_asked = stop_asked
+        """Why the run is to end now; None while it may go on."""
+        self._found: Snapshot | None = None
+        self._supervisor: supervisor.Supervisor | None = None
+        self._kept = False
+
+    def found(self, found: Snapshot) -> None:
+        """From now on, a healer is to heal the site to this state."""
+        self._found = found
+
+    def opened(self) -> None:
+        """Put the run on the register and the nodes, and start the supervisor, before anything is broken.
+
+        Raises:
+            Unrecorded: the journal has ended, or the supervisor cannot be started.
+        """
+        journal = self._journal
+        if journal.unrecorded:
+            raise Unrecorded(journal.unrecorded)
+        self._runs.add(journal.folder)
+        if self._supervisor is None:
+            try:
+                self._supervisor = supervisor.Supervisor(journal.folder, self._inventory.path)
+            except OSError as error:
+                raise Unrecorded(f"{journal.folder}: the supervisor cannot be started: {error.strerror}") from error
+        if not self._kept:
+            assert self._found is not None
+            self._kept = True
+            about = {"site": self._inventory.name, "cluster": self._found.cluster, "host": socket.gethostname()}
+            self._keeping.begin({**about, "pveha": __version__, "found": self._found.to_json()})
+
+    def keep_question(self, question: Question, said: Said | None) -> bool:
+        """Write a question to the operator on the nodes, if they remember this run. Return whether a majority did."""
+        return self._kept and self._keeping.asked(question, said)
+
+    def closed(self) -> None:
+        """Clear the nodes and the register: everything is healed.
+
+        If the record ends with an open fault the run stays on the register, and `pveha heal` completes the record.
+        """
+        cleared = self._keeping.clear()
+        self._kept = False
+        for fault, fired in cleared.items():
+            tell_fired(self._journal.write, fault, fired)
+        if not (self._journal.unrecorded and open_faults(self._journal.lines)):
+            self._runs.remove(self._journal.folder)
+
+    def dismiss(self) -> None:
+        """End the supervisor, if there is one."""
+        if self._supervisor is not None:
+            self._supervisor.dismiss()

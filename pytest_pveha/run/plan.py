@@ -1,0 +1,358 @@
+"""Plan a run without running it: its faults, their order, their targets, and the guests that go down.
+
+A plan is one JSON document with canonical bytes, so that it can be hashed and signed. It doesn't say whether the
+consent grants it, because that depends on the time.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any
+
+from pytest_pveha.errors import UsageError
+from pytest_pveha.faults.catalogue import by_kind
+from pytest_pveha.faults.process import ServiceStopped
+from pytest_pveha.handles.site import Site
+from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.inventory import consent_refusals, node_digest
+from pytest_pveha.observe.observer import READ
+from pytest_pveha.observe.state.snapshot import Snapshot
+from pytest_pveha.run.permission import UNSAID
+from pytest_pveha.scenario.destructive_marker import Declared
+from pytest_pveha.scenario.roles import Cast, Hits, cast_side, leaders
+
+SCHEMA = 1
+
+REPEATED = 2000
+"""Number of guests up to which each test of a plan repeats those that go down with its targets. Larger plans name them
+once, under ``down``: 32 nodes with 1,000 guests took 148 MB otherwise."""
+
+GUEST_FAMILIES = frozenset({"guest", "restore"})
+"""Kinds of fault that reach one guest and not its node."""
+
+SPARING_FAMILIES = frozenset({"restore", "storage"})
+"""Families of faults that take no guest down."""
+
+PROVEN_OF = {"sid": "guests", "storage": "storages", "switch": "switches"}
+"""The field that names a fault's target → the kind of target in the coverage map. The default is nodes."""
+
+Document = dict[str, Any]
+
+
+@dataclass(frozen=True, slots=True)
+class Subject:
+    """A test as it would run: its id and claim, and the target that its parameters name."""
+
+    id: str
+    title: str
+    declared: Declared | None
+    """None if the test breaks nothing."""
+    role: str | None = None
+    node: str | None = None
+    guest: str | None = None
+    feed: str | None = None
+    switch: str | None = None
+    storage: str | None = None
+    event: str | None = None
+    """The event that the test judges, if it shares one with others."""
+    of_all_roles: str = ""
+    """What it has in common with the same test for other roles."""
+    risk: str = ""
+    """What the test takes away, in words; see ``order.Risk``."""
+
+
+@dataclass(frozen=True, slots=True)
+class Resident:
+    """A guest where it runs; the node is None where the inventory does not say."""
+
+    id: str
+    name: str
+    node: str | None
+    ha: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Scene:
+    """The site as a plan needs it."""
+
+    cluster: str
+    nodes: tuple[str, ...]
+    guests: tuple[Resident, ...]
+    """Those that run."""
+    connected: bool
+    master: str | None = None
+    busy: Mapping[str, int] = field(default_factory=dict)
+    """How many HA guests of the inventory each node runs."""
+    spares_two: bool = True
+    """False if Ceph is known to stop without two hosts."""
+
+
+def proves(kind: str) -> tuple[str, str]:
+    """Return the fault's row in the coverage map, and its kind of target: ``nodes``, ``guests``, ``storages``…"""
+    fault = by_kind()[kind]
+    return fault.proves or kind, PROVEN_OF.get(fault.hits, "nodes")
+
+
+def usual_time(declared: Declared) -> float:
+    """Return the seconds that a test with these faults usually takes; 0 where it doesn't say which."""
+    known = by_kind()
+    return sum(known[kind].takes for kind in declared.breaks)
+
+
+def declared_scene(inventory: Inventory) -> Scene:
+    """Return the scene from the inventory alone: guests are on their preferred nodes, and roles are unknown."""
+    model = inventory.model
+    guests = tuple(Resident(guest.id, guest.name or "", guest.preferred_node, ha=True) for guest in model.guests)
+    return Scene(model.cluster.name, tuple(model.nodes), guests, connected=False)
+
+
+def live_scene(site: Site) -> Scene:
+    """Read the scene from the live site.
+
+    Raises:
+        SiteError: it does not answer, or only in part.
+    """
+    deadline = site.clock.deadline
+    membership = site.cluster.membership(deadline(READ))
+    manager = site.cluster.leading(deadline(READ))
+    resources = site.cluster.ha_rules(deadline(READ)).resources if site.cluster.proxmox else ()
+    rows = site.cluster.guests(deadline(READ))
+    running = {sid: row for sid, row in rows.items() if row.status == "running"}
+    guests = [Resident(sid, row.name, row.node, ha=sid in resources) for sid, row in running.items()]
+    guests += [  # those that our token may not see are in no list but HA's own
+        Resident(sid, "", service.node, ha=True)
+        for sid, service in manager.services.items()
+        if sid not in rows and service.state == "started"
+    ]
+    return Scene(
+        membership.cluster,
+        tuple(sorted(membership.online)),
+        tuple(sorted(guests, key=lambda guest: guest.id)),
+        connected=True,
+        master=manager.master,
+        busy=manager.having(site.guests.sids),
+    )
+
+
+def found_scene(inventory: Inventory, found: Snapshot) -> Scene:
+    """Return the scene from a run's first snapshot. Roles stay open: each test binds them when it begins."""
+    names = {guest.id: guest.name or "" for guest in inventory.model.guests}
+    placed = {sid: status.partition("@") for sid, status in found.guests.items()}
+    guests = tuple(
+        Resident(sid, names.get(sid, ""), node, ha=sid in found.services)
+        for sid, (status, _, node) in sorted(placed.items())
+        if status == "running"
+    )
+    return Scene(found.cluster, tuple(sorted(found.nodes)), guests, connected=True)
+
+
+def plan(inventory: Inventory, scene: Scene, scope: str, subjects: Sequence[Subject], **rest: object) -> Document:
+    """Return the plan of these tests, in their order.
+
+    Args:
+        rest: lists of what would not run: ``not_selected``, ``not_applicable``, ``waived``, ``unprovable``.
+    """
+    consent = inventory.model.consent
+    tests = list(_tests(inventory, scene, subjects))
+    hit = {target["name"] for test in tests for target in test["targets"]}
+    down = {name: _down(inventory, scene, name) for name in sorted(hit)}
+    repeated = sum(len(down[target["name"]]) for test in tests for target in test["targets"]) <= REPEATED
+    for test in tests:
+        falls = set(test["families"]) != {"restore"}  # a copy is made beside the guest, which goes on
+        for target in test["targets"] if repeated else ():
+            target["guests"] = down[target["name"]] if falls else []
+    return {
+        "schema": SCHEMA,
+        "site": inventory.name,
+        "simulated": inventory.simulated,
+        "inventory": inventory.path.name,
+        "inventory_sha256": inventory.sha256,
+        "cluster": scene.cluster,
+        "nodes": sorted(scene.nodes),
+        "node_digest": node_digest(scene.nodes),
+        "connected": scene.connected,
+        "window": None
+        if consent is None
+        else {"not_before": consent.not_before.isoformat(), "not_after": consent.not_after.isoformat()},
+        "scope": scope,
+        "tests": tests,
+        "down": down,
+        "expected_seconds": sum({test["event"] or test["id"]: test["expected_seconds"] for test in tests}.values()),
+        "unplaced": sorted(guest.id for guest in scene.guests if guest.node is None),
+        **rest,
+    }
+
+
+def _tests(inventory: Inventory, scene: Scene, subjects: Sequence[Subject]) -> Iterator[Document]:
+    settled = scene.master  # the master that is known; it moves when it is lost
+    cast = Cast()
+    events: dict[str, list[str]] = {}
+    for subject in subjects:
+        declared = subject.declared
+        if declared is None:
+            targets = []
+        elif subject.event in events:  # it has happened by then
+            targets = events[subject.event]
+        else:
+            hits = cast.hits(subject.of_all_roles, declared.families)
+            targets = events[subject.event or subject.id] = _targets(inventory, scene, settled, subject, hits)
+            if len(targets) == 1:
+                cast.note(subject.of_all_roles, declared.families, targets)
+        if settled in targets and declared is not None and _takes_down(declared):
+            settled = None
+        said = declared or Declared()
+        yield {
+            "id": subject.id,
+            "title": subject.title,
+            "role": subject.role or subject.node or subject.guest or subject.storage or subject.feed or subject.switch,
+            "destructive": declared is not None,
+            "blast": said.blast,
+            "breaks": list(said.breaks),
+            "spares_guests": _spares_guests(said),
+            "may": list(said.may),
+            "families": list(said.families),
+            "expected_seconds": said.expected,
+            "site_reset": said.site_reset,
+            "combined": said.combined,
+            "targets": [{"name": name} for name in targets],
+            "event": subject.event,
+            "risk": subject.risk,
+        }
+
+
+def _spares_guests(declared: Declared) -> bool:
+    """Return whether the test names its faults, and none of them can take a guest down."""
+    known = by_kind()
+    faults = [known[kind] for kind in declared.breaks]
+    return bool(faults) and all(fault.spares_guests or fault.family in SPARING_FAMILIES for fault in faults)
+
+
+def _takes_down(declared: Declared) -> bool:
+    """Return whether a test with these faults loses a node, and so perhaps the CRM master."""
+    known = by_kind()
+    faults = [known[kind] for kind in declared.breaks]
+    return not faults or any(fault.may_reset or fault.family in ("power", "maintenance") for fault in faults)
+
+
+def _targets(inventory: Inventory, scene: Scene, master: str | None, subject: Subject, hits: Hits) -> list[str]:
+    """Return the test's target, or all candidates if it isn't known yet."""
+    nodes = list(inventory.model.nodes)
+    if subject.role is not None and master is not None:
+        rooms, found = _rooms(inventory), set[str]()
+        may_move = subject.declared is not None and ServiceStopped.kind in subject.declared.may
+        to = leaders(subject.role, nodes, master, scene.busy, rooms) if may_move else ()
+        for leading in to or (master,):
+            found.update(cast_side(subject.role, nodes, leading, scene.busy, rooms, hits) or nodes)
+        return [name for name in nodes if name in found]
+    if subject.node is not None:
+        return [subject.node]
+    if subject.feed is not None:
+        return [name for name, node in inventory.model.nodes.items() if node.feed == (subject.feed,)]
+    if subject.storage is not None:
+        return [subject.storage]
+    if subject.guest is not None and subject.declared is not None:
+        if subject.declared.breaks and GUEST_FAMILIES.issuperset(subject.declared.families):
+            return [subject.guest]
+        where = next((guest.node for guest in scene.guests if guest.id == subject.guest), None)
+        return [where] if where is not None else nodes
+    return nodes
+
+
+def _rooms(inventory: Inventory) -> dict[str, list[str]]:
+    """The nodes of each room that the inventory names."""
+    rooms: dict[str, list[str]] = {}
+    for name, node in inventory.model.nodes.items():
+        if node.room:
+            rooms.setdefault(node.room, []).append(name)
+    return rooms
+
+
+def _down(inventory: Inventory, scene: Scene, target: str) -> list[Document]:
+    """Return the guests that go down with the target, which is a node or a guest."""
+    permitted, consent = inventory.permitted, inventory.model.consent
+    never = consent.never_touch.guests if consent is not None else ()
+    return [
+        {
+            "id": guest.id,
+            "name": guest.name,
+            "ha": guest.ha,
+            "listed": inventory.model.guest(guest.id) is not None,
+            "permitted": (permitted is None or guest.id in permitted) and guest.id not in never,
+        }
+        for guest in scene.guests
+        if target in (guest.node, guest.id)
+    ]
+
+
+def guests_down(document: Document, test: Document, target: str) -> list[Document]:
+    """Return the guests that go down if the test hits that target."""
+    if set(test["families"]) == {"restore"}:
+        return []
+    guests: list[Document] = document["down"][target]
+    return guests
+
+
+def refusals(document: Document, inventory: Inventory, now: datetime) -> dict[str, list[str]]:
+    """Return for each destructive test why the consent refuses it now. An empty list means that it is granted."""
+    return {
+        test["id"]: list(dict.fromkeys(_refused(document, inventory, test, now)))
+        for test in document["tests"]
+        if test["destructive"]
+    }
+
+
+def _refused(document: Document, inventory: Inventory, test: Document, now: datetime) -> Iterator[str]:
+    if not test["breaks"] and not inventory.simulated:
+        yield f"{inventory.path}: {UNSAID}"
+    for target in test["targets"]:
+        for family in test["families"] or [None]:
+            yield from consent_refusals(
+                inventory,
+                now=now,
+                cluster_name=document["cluster"] if document["connected"] else None,
+                node_names=document["nodes"] if document["connected"] else None,
+                fault=family,
+                target=target["name"],
+                site_reset=test["site_reset"],
+                combined=test.get("combined", False),
+            )
+        if hit := [row["id"] for row in guests_down(document, test, target["name"]) if not row["permitted"]]:
+            yield (
+                f"{', '.join(hit)} on {target['name']} would go down, and may not: neither `guests:` nor "
+                "`consent.bystanders` names it, or `consent.never_touch` does"
+            )
+
+
+def canonical(document: Mapping[str, Any]) -> bytes:
+    """Serialise a plan: sorted keys, two spaces, UTF-8, and a final newline."""
+    return (json.dumps(document, indent=2, sort_keys=True, ensure_ascii=False) + "\n").encode()
+
+
+def digest(raw: bytes) -> str:
+    """Return the plan's checksum, as ``sha256sum`` computes it."""
+    return f"sha256:{hashlib.sha256(raw).hexdigest()}"
+
+
+def parse(raw: bytes, name: str) -> Document:
+    """Parse a plan.
+
+    Raises:
+        UsageError: it isn't a plan, has another schema, or was edited.
+    """
+    try:
+        document = json.loads(raw)
+        if not isinstance(document, dict) or document["schema"] != SCHEMA:
+            raise ValueError("not a plan of this version")
+        rows = [(test["id"], test["breaks"], test["targets"]) for test in document["tests"]]
+        known = all(isinstance(each, str) and isinstance(kinds, list) for each, kinds, _ in rows)
+        if not known or canonical(document) != raw:
+            raise ValueError("it was changed after it was written")
+    except (ValueError, KeyError, TypeError) as error:
+        raise UsageError(
+            f"{name}: is no plan that can be approved ({error}); make it with: pveha plan INVENTORY --json FILE"
+        ) from None
+    return document

@@ -1,0 +1,550 @@
+"""A run on one site: open it, run its tests one by one, and close it."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import secrets
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from pytest_pveha import __version__
+from pytest_pveha.clock import Clock, LiveClock
+from pytest_pveha.errors import (
+    CantTell,
+    NotMet,
+    PreflightRefused,
+    PvehaError,
+    SiteDirty,
+    SiteError,
+    StopAsked,
+    Unrecorded,
+    UnsafeTarget,
+)
+from pytest_pveha.faults.fault import Fault, Reach
+from pytest_pveha.faults.safety.dead_man import Keeping
+from pytest_pveha.faults.safety.interlock import SiteSurvey, interlock, losses
+from pytest_pveha.faults.safety.objections.manager import BUSY
+from pytest_pveha.faults.safety.objections.survey import Terms
+from pytest_pveha.handles.connect import connect
+from pytest_pveha.handles.rack_operator import call
+from pytest_pveha.handles.site import Site
+from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.judge.verdict import Verdict
+from pytest_pveha.observe.answer import Answer, no, yes
+from pytest_pveha.observe.condition import Condition, ask, wait_until
+from pytest_pveha.observe.ha import PASSING, all_known, nobody_moves
+from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.questions import Contact, Terminal
+from pytest_pveha.observe.state import configuration, software
+from pytest_pveha.observe.state.attribution import as_people_left_it, moved, settings_as_left
+from pytest_pveha.observe.state.settings import changed
+from pytest_pveha.observe.state.snapshot import (
+    Snapshot,
+    by_others,
+    differences,
+    patiently,
+    surroundings,
+    take,
+    with_settings,
+)
+from pytest_pveha.observe.watchers.new_addresses import Addresses
+from pytest_pveha.readiness.check import Finding
+from pytest_pveha.readiness.checks import run_checks
+from pytest_pveha.record.healer import take as take_lease
+from pytest_pveha.record.journal import BY_OTHERS
+from pytest_pveha.record.lease import Lease
+from pytest_pveha.record.open_runs import OpenRuns, open_runs
+from pytest_pveha.record.operator_questions import Desk
+from pytest_pveha.run.backup_jobs import wait_for_backups
+from pytest_pveha.run.cluster_hold import ClusterHold
+from pytest_pveha.run.heal_register import HealRegister
+from pytest_pveha.run.permission import Permission
+from pytest_pveha.run.run_journal import RunJournal
+from pytest_pveha.run.run_plan import Plan
+from pytest_pveha.run.stop_requests import StopRequests
+from pytest_pveha.scenario.as_before import AsBefore
+from pytest_pveha.scenario.destructive_marker import Declared
+from pytest_pveha.scenario.events import Event, Happening
+from pytest_pveha.scenario.objectives import Objectives, as_json
+from pytest_pveha.scenario.roles import Cast
+from pytest_pveha.scenario.scenario import Scenario
+from pytest_pveha.sim_client.process import Embedded, start_or_attach
+
+ARRIVES = 600.0
+"""Seconds to wait before the first destructive test for HA services that are moving or starting."""
+
+TAKES_IN = 45.0
+"""Seconds to wait for HA to pick up a new resource. The master needs one round for that, and another one to stop it if
+it is to be stopped (10 s each, measured). For the first resource, a master must be elected first."""
+
+PASSES = 60.0
+"""Seconds to wait before a fault for HA services that are moving or starting."""
+
+ENDS = 600.0
+"""Seconds to wait before a fault for a backup or migration to end. While another fault is active, ``PASSES``."""
+
+
+def _nobody_works(observer: Observer) -> Answer:
+    """Check that no backup, migration or similar task is running."""
+    cluster = observer.site.cluster
+    tasks = cluster.running_tasks(observer.site.clock.deadline(READ)) if cluster.proxmox else ()
+    work = [f"{task.type} {task.id} on {task.node}" for task in tasks if task.type in BUSY]
+    return no(", ".join(work)) if work else yes("none")
+
+
+class Run:
+    """A run in progress: the site, its journal, and the gate before anything destructive."""
+
+    def __init__(
+        self,
+        inventory: Inventory,
+        reports: Path,
+        tell: Callable[[str, str], None],
+        terminal: Terminal | None = None,
+    ) -> None:
+        """``tell`` reports progress; see ``Observer``."""
+        self.declared = inventory
+        self.tell = tell
+        self._reports = reports
+        self._terminal = terminal
+        self._lease = Lease(inventory.key)
+        self._runs: OpenRuns = open_runs(inventory.key, os.environ)
+        self._embedded: Embedded | None = None
+        self._journal: RunJournal | None = None
+        self._register: HealRegister | None = None
+        self._hold: ClusterHold | None = None
+        self._gate: list[Finding] | None = None
+        self._addresses: Addresses | None = None
+        self._as_before: AsBefore | None = None
+        self._scenario: Scenario | None = None
+        self.events: dict[str, Happening] = {}
+        """The events of this run by id."""
+        self.cast = Cast()
+        self._takes = 0.0
+        """Seconds that the present test or event takes."""
+        self._over = ""
+        self._stopped = ""
+        self.dirty = False
+        """Whether a fault of this run may still be active."""
+
+    # --- opening -----------------------------------------------------------------------------------------------
+
+    def open(self, plan: Plan, approval: Mapping[str, str] | None = None) -> None:
+        """Take the site's lease, and record the site's state in a new journal.
+
+        Args:
+            approval: who signed the plan as a second person, and with which key, for the journal.
+
+        Raises:
+            SiteBusy, SiteDirty: another run is on the site, or left it unhealed.
+            SiteError: the site does not answer.
+        """
+        self.asked = plan
+        take_lease(self._lease, self._runs)
+        try:
+            self._refuse_dirty()
+            self.clock, bound = self._enter()
+            self.site: Site = connect(bound, self.clock)
+            self._begin(plan, approval)
+        except BaseException:
+            self._leave(stop_site=True)
+            if self._journal is not None:
+                self._journal.withdraw()
+            raise
+
+    def _refuse_dirty(self) -> None:
+        left = self._runs.list()
+        if left:
+            raise SiteDirty(
+                f"site {self.declared.name}: the run {left[0]} left something that is not healed, so nothing new may "
+                f"be broken. Type: pveha heal --inventory {self.declared.path}"
+            )
+
+    def _enter(self) -> tuple[Clock, Inventory]:
+        if not self.declared.simulated:
+            return LiveClock(), self.declared
+        self._embedded = start_or_attach(self.declared)
+        return self._embedded.clock(), self._embedded.inventory
+
+    def _begin(self, plan: Plan, approval: Mapping[str, str] | None) -> None:
+        self.id = secrets.token_hex(4)
+        self._journal = journal = RunJournal(self._reports / self.declared.name, self.id, self.clock)
+        self.folder = journal.folder
+        self.began = self.clock.now()
+        self._keeping = Keeping(self.site, self.id)
+        self._stop_requests = StopRequests(self.declared, self._lease, self.site, self.id)
+        self._hold = ClusterHold(self.declared, self.site, self.id)
+        self._register = HealRegister(self.declared, self._runs, journal, self._keeping, self.stop_asked)
+        contact = Contact(Desk(self.id), self._terminal, self.stop_asked, self._register.keep_question)
+        self.observer = Observer(self.site, journal.write, self.tell, contact=contact, tested=plan.history.ended)
+        self.tell("looking at the site", "")
+        self._wait_for_new_resources()
+        self._see(with_settings(self.observer, take(self.observer)))
+        if self.found.cluster != self.declared.model.cluster.name:
+            raise UnsafeTarget(
+                f"the site answers for cluster {self.found.cluster!r}, the inventory is for "
+                f"{self.declared.model.cluster.name!r}: wrong endpoint, or wrong inventory. Nothing was touched."
+            )
+        self._permission = Permission(self.declared, self.found)
+        self.versions = self._ask_versions()
+        journal.open(
+            {
+                "run": self.id,
+                "site": self.declared.name,
+                "simulated": self.declared.simulated,
+                "proxmox": self.site.cluster.proxmox,
+                "cluster": self.found.cluster,
+                "pveha": __version__,
+                "pve": self.versions,
+                "software": software.read(self.observer),
+                "inventory_sha256": self.declared.sha256,
+                "scope": plan.scope,
+                "partial": bool(plan.not_selected),
+                "selected": plan.selected,
+                "not_selected": plan.not_selected,
+                "not_applicable": plan.not_applicable,
+                "waived": plan.waived,
+                "unprovable": plan.unprovable,
+                "not_asked": plan.not_asked,
+                "objectives": as_json(self.declared),
+                "approval": approval,
+                "campaign": plan.draw,
+            }
+        )
+        journal.write("history", {"earlier": plan.history.to_json(), "wanted": plan.wanted})
+        journal.write("snapshot", {"as": "found", "site": self.found.to_json()})
+
+    def _wait_for_new_resources(self) -> None:
+        """Wait until HA manages all new resources. Otherwise they would count as changes during the run."""
+        known = all_known()
+        if ask(known.ask, self.observer).verdict == "no":
+            with contextlib.suppress(NotMet, CantTell):  # the gate says why
+                wait_until(known, TAKES_IN, self.observer)
+
+    def _see(self, found: Snapshot) -> None:
+        """Remember the state in which each test must leave the site."""
+        self.found = self._found_by_test = found
+        self.register.found(found)
+
+    def _ask_versions(self) -> dict[str, str]:
+        versions = {}
+        for node in self.site.nodes:
+            try:
+                versions[node.name] = self.site.cluster.versions(self.clock.deadline(READ), node.name)
+            except SiteError:
+                versions[node.name] = "unknown"
+        return versions
+
+    # --- the record ----------------------------------------------------------------------------------------------
+
+    @property
+    def journal(self) -> RunJournal:
+        """The run's journal, once the run is being opened."""
+        assert self._journal is not None
+        return self._journal
+
+    @property
+    def register(self) -> HealRegister:
+        """The register from which others heal the site if this run dies."""
+        assert self._register is not None
+        return self._register
+
+    @property
+    def unrecorded(self) -> str:
+        """Why the journal can't be written; empty if it can."""
+        return self._journal.unrecorded if self._journal is not None else ""
+
+    @property
+    def in_test(self) -> bool:
+        """Whether a test is under way: then a signal ends its present wait instead of the process."""
+        return self._journal is not None and self._journal.test is not None
+
+    # --- tests -------------------------------------------------------------------------------------------------
+
+    def gate(self) -> list[Finding]:
+        """Run the readiness checks, once a run, before the first destructive test."""
+        if self._gate is None:
+            journal = self.journal
+            test, journal.test = journal.test, None
+            try:
+                with contextlib.suppress(NotMet, CantTell):  # the checks say why
+                    wait_until(nobody_moves(), ARRIVES, self.observer)
+                self._gate = run_checks(self.observer)
+                journal.write("gate", {"checks": [finding.to_json() for finding in self._gate]})
+            finally:
+                journal.test = test
+        return self._gate
+
+    def interlock(self, reach: Reach, standing: Sequence[Reach]) -> SiteSurvey:
+        """Check that the site can survive this loss on top of the active faults, and return the survey.
+
+        Raises:
+            PreflightRefused: it can't, or that is unknown. Nothing was touched.
+        """
+        self._permission.allow_reach(reach)
+        quiet = Condition("no backup or migration is under way", _nobody_works)
+        with contextlib.suppress(NotMet, CantTell):  # the interlock says why
+            wait_until(quiet, PASSES if standing else ENDS, self.observer, every=5.0)
+        survey = interlock(self._survey, reach, standing)
+        if (text := losses(survey, reach)) is not None:
+            self.observer.write("note", {"text": f"expected losses: {text}"})
+            self.observer.tell("", f"expected losses: {text}")
+        return survey
+
+    def _announce(self, fault: Fault) -> None:
+        """Call the site's command before the loss of a node, once for each. If it fails, the run goes on."""
+        site = self.declared.model.site
+        if self.declared.simulated or not site.notify or not fault.reach.costs_membership:
+            return
+        for node in sorted(fault.reach.nodes):
+            about = {
+                "PVEHA_SITE": site.name,
+                "PVEHA_NODE": node,
+                "PVEHA_FAULT": fault.kind,
+                "PVEHA_EXPECTED_SECONDS": f"{self._takes or fault.takes:.0f}",
+            }
+            try:
+                call(site.notify, "the command site.notify", self.clock, key="site.notify", environment=about)
+            except SiteError as error:
+                self.observer.write("note", {"text": str(error)})
+                self.observer.tell("", str(error))
+
+    def _survey(self, reach: Reach) -> SiteSurvey:
+        """Return a survey of the site. HA services that are on their way get a minute to arrive first."""
+        survey = SiteSurvey(self.observer, self.terms, reach)
+        if survey.unsettled and PASSING.issuperset(survey.unsettled.values()):
+            with contextlib.suppress(NotMet, CantTell):  # the interlock says why
+                wait_until(nobody_moves(), PASSES, self.observer)
+            return SiteSurvey(self.observer, self.terms, reach)
+        return survey
+
+    @property
+    def terms(self) -> Terms:
+        """Facts for the interlock that only the inventory provides."""
+        device = self.declared.model.quorum_device
+        return Terms(self.declared.permitted, self.declared.never_touch, device.algorithm if device else None)
+
+    @property
+    def over(self) -> str:
+        """Why nothing more may be broken in this run; empty while it may."""
+        return self._over or ("the site is dirty" if self.dirty else "")
+
+    def declare(self, declared: Declared | None) -> None:
+        """Allow only the faults that the current test's marker names. None allows no fault."""
+        self._permission.declare(declared)
+
+    def refuse_destructive(self, takes: float = 0.0) -> None:
+        """Check that a destructive test may begin, after waiting for backup jobs.
+
+        Args:
+            takes: the test's estimated duration in seconds, with healing.
+
+        Raises:
+            UnsafeTarget: no consent, or the test does not say what it breaks.
+            SiteBusy, SiteDirty: another controller has the cluster, or left something on its nodes.
+            PreflightRefused: a readiness check failed, an earlier fault wasn't healed, or the window is too short.
+        """
+        self._permission.refuse_test()
+        try:
+            self._refuse_now(takes)
+        except PvehaError as error:
+            with contextlib.suppress(Unrecorded):  # the run ends for it
+                self.journal.write("note", {"text": f"left to a later run: {error}", "postponed": True})
+            raise
+
+    def _refuse_now(self, takes: float) -> None:
+        """Check what doesn't depend on the test's faults: the state of the run and of the site, and the time."""
+        assert self._hold is not None
+        self._hold.take()
+        if self._over:
+            raise PreflightRefused(f"the campaign has ended before this test: {self._over}")
+        if (why := self.stop_asked()) is not None:
+            raise StopAsked(f"stopped: {why}; nothing more is broken")
+        if self.dirty:
+            raise PreflightRefused("an earlier test left the site dirty; type `pveha heal` first")
+        self._permission.refuse_late(takes)
+        wait_for_backups(self.observer, takes, self._permission.left, self.stop_asked)
+        self._takes = takes
+        first = self._as_before is None
+        shut = [finding for finding in self.gate() if finding.answer.verdict not in ("yes", "not_there")]
+        if shut:
+            what = "; ".join(f"{row.check.title}: {row.answer.saw} ({row.check.advice})" for row in shut)
+            raise PreflightRefused(f"the site isn't ready for faults: {what}")
+        if first:
+            self._look_again()
+            places = sorted(self.found.guests.items())
+            running = {sid: place.partition("@")[2] for sid, place in places if place.startswith("running@")}
+            self._as_before = AsBefore(self.observer, running)
+            self._addresses = Addresses(self.observer, running)
+        self._permission.refuse_late(takes)  # the gate may have taken minutes
+
+    def _look_again(self) -> None:
+        """If others have moved anything since the run began, the site counts as found as it is now."""
+        now = patiently(self.observer)
+        if differences(self.found, now) or by_others(self.found, now):
+            self._see(with_settings(self.observer, now))
+            self.journal.write("snapshot", {"as": "found", "site": self.found.to_json()})
+
+    def begin(self, test: str, title: str, expected: float, roles: dict[str, str] | None = None) -> None:
+        """Open the test in the journal. Called again when its roles are known."""
+        self.journal.test = test
+        line = {"id": test, "title": title, "roles": roles or {}, "expected_seconds": expected}
+        self.journal.write("test.open", line)
+
+    @contextlib.contextmanager
+    def happening(self, event: Happening, kind: Event) -> Iterator[None]:
+        """Write journal lines under the event's id instead of the test's while the block runs."""
+        journal = self.journal
+        test, journal.test = journal.test, event.id
+        line = {"id": event.id, "title": kind.title, "roles": {}, "expected_seconds": kind.declared.expected}
+        journal.write("test.open", {**line, "event": True})
+        try:
+            yield
+        finally:
+            journal.test = test
+
+    def run(self, objectives: Objectives, *, keep_going: bool = False) -> Scenario:
+        """Create the scenario of the current test or event, with these objectives.
+
+        Args:
+            keep_going: go on after an expectation that is not met.
+        """
+        simulator = self.declared.model.simulator
+        self._scenario = Scenario(
+            self.observer,
+            found=self._found_by_test,
+            before=patiently(self.observer),
+            objectives=objectives,
+            register=self.register,
+            keeping=self._keeping,
+            allow=self._permission.allow,
+            interlock=self.interlock,
+            announce=self._announce,
+            seed=simulator.seed if simulator else 1,
+            as_before=self._as_before,
+            addresses=self._addresses,
+            keep_going=keep_going,
+        )
+        return self._scenario
+
+    def finish(self) -> None:
+        """Finish the scenario of the present test, if it has one; see ``Scenario.finish``."""
+        scenario, self._scenario = self._scenario, None
+        if scenario is not None:
+            try:
+                scenario.finish()
+            finally:
+                if scenario.left_changed:
+                    self._gate = None  # the checks decide whether anything more may be broken
+                    found, now = self._found_by_test, configuration.read(self.observer, self.site.nodes.names)
+                    left, at = (
+                        configuration.for_next_test(found.configuration, now),
+                        configuration.present(self.observer),
+                    )
+                    self._found_by_test = replace(found, configuration=left, configured_at=at)
+
+    def end(self, test: str, outcome: str, error: str | None, reason: str) -> None:
+        """Close the test in the journal, and note whether its error ends the run."""
+        if self.journal.test == test:
+            with contextlib.suppress(Unrecorded):  # the run ends for it
+                self.journal.write("test.close", {"outcome": outcome, "error": error, "reason": reason})
+            self.journal.test = None
+        self._permission.declare(Declared())
+        if error == "HealFailed":
+            self.dirty = True
+        if error in ("HarmSeen", "StopAsked", "WrongMachine"):
+            self._over = reason
+        if error == "StopAsked":
+            self._stopped = reason
+
+    def spoilt(self, test: str, error: str, reason: str) -> None:
+        """Record that a finished test failed afterwards, as in its teardown. It then isn't accepted."""
+        with contextlib.suppress(Unrecorded):
+            self.journal.write_for(test, "test.close", {"outcome": "error", "error": error, "reason": reason})
+
+    def verdict_of(self, test: str) -> dict[str, Any] | None:
+        """Judge that test by its own lines; None if it has none."""
+        return self.journal.verdict_of(test)
+
+    def stop_asked(self) -> str | None:
+        """Return why the run is to end now; None while it may go on."""
+        hold = self._hold
+        return (
+            self.unrecorded
+            or self._simulator_fails()
+            or self._stop_requests.reason()
+            or (hold.lost() if hold is not None else None)
+        )
+
+    def _simulator_fails(self) -> str | None:
+        trouble = "" if self._embedded is None else self._embedded.trouble
+        return f"a planted defect failed: {trouble}" if trouble else None
+
+    # --- closing -----------------------------------------------------------------------------------------------
+
+    @property
+    def registered(self) -> bool:
+        """Whether `pveha heal` has something to do for this run: heal, or complete its record."""
+        return self.folder.resolve() in self._runs.list()
+
+    def close(self, exit_reason: str, not_run: list[str]) -> Verdict:
+        """Compare the site with how it was found, complete the journal, and leave the site.
+
+        Raises:
+            Unrecorded: the journal ends early. The site was left all the same.
+        """
+        journal = self.journal
+        with contextlib.suppress(PvehaError), self.clock.shielded():
+            in_order = self._as_before is not None and exit_reason == "finished" and not self.over
+            ready, news = self._as_before.checks.at_the_end(patient=in_order) if self._as_before else (yes(""), yes(""))
+            left = with_settings(self.observer, patiently(self.observer))
+            requested = self.observer.requested
+            meant = as_people_left_it(self.observer, self.found, left)
+            meant = replace(meant, settings=settings_as_left(self.observer, self.found, left.settings))
+            rows = {
+                "differences": differences(meant, left, requested),
+                "surroundings": surroundings(self.found, left, requested),
+            }
+            rows["surroundings"] += [f"{BY_OTHERS}guest {row}" for row in moved(self.found.guests, meant.guests)]
+            rows["surroundings"] += [f"{BY_OTHERS}{row}" for row in changed(self.found.settings, meant.settings)]
+            configured = configuration.compare(
+                self.observer, self.found.configuration, self.found.configured_at, left.configuration
+            )
+            rows["differences"] += configured.lost
+            rows["surroundings"] += [f"{BY_OTHERS}{row}" for row in configured.theirs]
+            rows["surroundings"] += configured.unexplained
+            rows["surroundings"] += self._addresses.changes if self._addresses else []
+            rows["differences"] += [ready.saw] * (ready.verdict == "no")
+            judged = {"ready": {"answer": news.verdict, "saw": news.saw}} if in_order else {}
+            journal.write("snapshot", {"as": "left", "site": left.to_json(), **rows, **judged})
+        times: dict[str, Any] = {"waited": self.observer.waited, "watched": self.observer.watched}
+        try:
+            if exit_reason == "finished" and (why := self._stopped or self._simulator_fails()):
+                exit_reason, times["why"] = "stopped", why
+            journal.write("run.close", {"exit_reason": exit_reason, "not_run": not_run, **times})
+            journal.close()
+            if journal.unrecorded:
+                raise Unrecorded(journal.unrecorded)
+            return journal.judged()
+        finally:  # also if nothing more can be written
+            self._leave(stop_site=not self._runs.list())
+
+    def _leave(self, *, stop_site: bool) -> None:
+        if self._register is not None:
+            self._register.dismiss()
+        if self._hold is not None:
+            self._hold.give_back()
+        if hasattr(self, "site"):
+            self.site.close()
+        if self._embedded is not None:
+            clock = getattr(self, "clock", None)
+            with contextlib.suppress(PvehaError):
+                if clock is not None:
+                    clock.close()
+            others = clock is None and self._embedded.found  # another run is on the simulated site
+            if stop_site and not self._embedded.paced and not others:
+                self._embedded.stop()
+        self._lease.give_back()

@@ -1,0 +1,60 @@
+"""The fixture ``checks``: readiness checks that need the inventory or earlier runs, for ``run.check``.
+
+Where the inventory says too little for a check, asking for it skips the test and says what is missing.
+"""
+
+from __future__ import annotations
+
+import pytest
+
+from pytest_pveha.clock import SECOND
+from pytest_pveha.readiness import organisation, outage
+from pytest_pveha.readiness.ceph import failure_domain, networks
+from pytest_pveha.readiness.check import Check
+from pytest_pveha.readiness.quiet import quiet
+from pytest_pveha.run.run import Run
+
+
+class SiteChecks:
+    """Makes these checks for the open run."""
+
+    def __init__(self, run: Run) -> None:
+        self._run = run
+
+    def fence_network(self) -> Check:
+        """Return the check that production uses no switch of the BMCs."""
+        return _made(organisation.fence_network(self._run.declared))
+
+    def runbook(self) -> Check:
+        """Return the check that the runbook exists and was acknowledged in time."""
+        return _made(organisation.runbook(self._run.declared))
+
+    def repetition(self) -> Check:
+        """Return the check that everything was proven again in time, and after each update."""
+        proven = self._run.asked.history.proven
+        last = None if proven is None else (proven.run, proven.at, proven.versions)
+        return _made(
+            organisation.repeated(self._run.declared, last, lambda: self._run.versions, repeats=self._run.asked.whole)
+        )
+
+    def after_outage(self) -> Check:
+        """Return the check that every node switches on by itself when its power returns."""
+        return _made(outage.after_outage(self._run.site.nodes))
+
+    def watchdogs_quiet(self) -> Check:
+        """Return the check that no watchdog fired, or nearly, between the last run and this one."""
+        return quiet(self._run.asked.history.ended, self._run.began.utc / SECOND)
+
+    def ceph_failure_domain(self) -> Check:
+        """Return the check that Ceph survives the loss that the inventory promises."""
+        return failure_domain(self._run.declared)
+
+    def ceph_networks(self) -> Check:
+        """Return the check that Ceph's networks and the guests' share no network and no declared switch."""
+        return networks(self._run.declared)
+
+
+def _made(check: Check | str) -> Check:
+    if isinstance(check, str):
+        pytest.skip(f"not proven: {check}")
+    return check

@@ -1,0 +1,42 @@
+"""The scope ``covering``: every fault in every role, and every node loses power once.
+
+A node loses its power in several tests, so the event ``power_loss`` needs to hit only the others.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from pytest_pveha.selection.order import Risk, risk
+from pytest_pveha.selection.suite_test import SuiteTest
+
+POWER = frozenset({"power-cut", "power-cut-by-peer"})
+"""Kinds of fault after which a node has lost power."""
+
+EVENT = "power_loss"
+"""The event that hits the nodes that no other test takes the power from."""
+
+
+def surplus(tests: Sequence[SuiteTest], nodes: int) -> list[SuiteTest]:
+    """Return the power losses that aren't needed, because other tests cut the power of those nodes.
+
+    Args:
+        tests: the selected ones.
+        nodes: how many the site has. One of them is CRM master, and has a power loss of its own.
+    """
+    others = [test for test in tests if str(test.params.get("victim", "")).startswith("other-")]
+    # riskier tests follow the master's loss, when the node that is left may have become master
+    sure = [test for test in others if not _judges_event(test) and risk(test) is Risk.NODE]
+    elsewhere = {test.id for test in sure if _cuts_power(test)}
+    needed = max(1, nodes - 1 - len(elsewhere))
+    return [
+        test for test in others if _judges_event(test) and int(test.params["victim"].removeprefix("other-")) > needed
+    ]
+
+
+def _judges_event(test: SuiteTest) -> bool:
+    return EVENT in test.fixtures
+
+
+def _cuts_power(test: SuiteTest) -> bool:
+    return test.declared is not None and bool(POWER & {*test.declared.breaks})

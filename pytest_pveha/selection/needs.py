@@ -1,0 +1,196 @@
+"""Whether a test applies to a site, by its marker ``needs`` and the inventory alone."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.inventory.rooms import third_room
+from pytest_pveha.selection.targets import corosync_links, feeds, names_switches, only_ring_switch, switches
+
+WORDS = (
+    "backup", "ceph", "even", "feeds", "guests", "links", "live_restore", "losses", "mains", "manual_failover", "nodes",
+    "pbs", "proxmox", "quorum_device", "replication", "restore", "rooms", "second_link", "storages", "switch_hand",
+    "switches", "tiebreaker", "tiebreaker_node",
+)  # fmt: skip
+"""The arguments of the marker ``needs``."""
+
+
+def not_applicable(item: pytest.Item, inventory: Inventory) -> str | None:
+    """Return why the test does not apply to the inventory's site; None if it does.
+
+    Raises:
+        pytest.UsageError: a marker ``needs`` has an unknown argument.
+    """
+    _refuse_unknown(item)
+    if not inventory.model.cluster.proxmox and not any(
+        mark.kwargs.get("proxmox") is False for mark in item.iter_markers("needs")
+    ):
+        return "it needs a Proxmox API, and the inventory says that there is none (cluster.proxmox)"
+    for marker in item.iter_markers("needs"):
+        if (missing := _missing(item, dict(marker.kwargs), inventory)) is not None:
+            return missing
+    if "ceph" in getattr(item, "fixturenames", ()) and inventory.model.ceph is None:
+        return "the inventory has no ceph block"
+    return None
+
+
+def _refuse_unknown(item: pytest.Item) -> None:
+    for marker in item.iter_markers("needs"):
+        if marker.args:
+            raise pytest.UsageError(
+                f"{item.nodeid}: the mark needs has {marker.args[0]!r} without a name; write it like needs(ceph=True)"
+            )
+        if unknown := [word for word in marker.kwargs if word not in WORDS]:
+            raise pytest.UsageError(
+                f"{item.nodeid}: the mark needs has no {', '.join(unknown)}; it knows {', '.join(WORDS)}"
+            )
+
+
+def unprovable(item: pytest.Item, inventory: Inventory) -> str | None:
+    """Return which redundancy the site lacks so that it can't pass the test; None if it lacks none.
+
+    Such a test is reported as not proven: without the redundancy, the site doesn't survive what the test would break.
+    """
+    needs = {name: wanted for marker in item.iter_markers("needs") for name, wanted in marker.kwargs.items()}
+    if needs.get("losses") == 1 and (short := _short(inventory, 1)):
+        return f"{short}; add a quorum device (`pvecm qdevice setup`) or a node, also to the inventory"
+    if not needs.get("second_link"):
+        return None
+    if (missing := _no_second_link(inventory)) is None and needs.get("switches") and not names_switches(inventory):
+        return (
+            "the inventory names no switch, so whether the site outlasts the loss of one isn't known; add `switch` to "
+            "each corosync network under networks"
+        )
+    return missing
+
+
+def _no_second_link(inventory: Inventory) -> str | None:
+    links = corosync_links(inventory)
+    where = "simulator.links" if inventory.simulated else "networks"
+    if not links:
+        return f"the inventory names no corosync link, so a second one isn't known; add them to {where}"
+    if links == 1:
+        return (
+            "corosync has one link, so nodes that lose it lose quorum and reset themselves; add a second one over "
+            f"another network card and switch, and to {where} in the inventory"
+        )
+    if switch := only_ring_switch(inventory):
+        return (
+            f"all {links} corosync links go over switch {switch} alone, so if it fails, all nodes lose quorum and "
+            "reset themselves; move a link to another switch"
+        )
+    return None
+
+
+def _missing(item: pytest.Item, needs: dict[str, Any], inventory: Inventory) -> str | None:
+    """Return the first of these needs that the inventory does not meet; None if it meets all."""
+    if (nodes := needs.get("nodes")) is not None and len(inventory.model.nodes) < nodes:
+        return f"it needs {nodes} nodes, the inventory has {len(inventory.model.nodes)}"
+    if (guests := needs.get("guests")) is not None and len(inventory.model.guests) < guests:
+        return f"it needs {guests} HA guests, the inventory has {len(inventory.model.guests)}"
+    if (links := needs.get("links")) is not None and corosync_links(inventory) < links:
+        return f"it needs {links} corosync links, the inventory names {corosync_links(inventory)}"
+    if (
+        needs.get("switches")
+        and not switches(inventory)
+        and (names_switches(inventory) or not needs.get("second_link"))
+    ):
+        return "no network of the inventory that carries corosync, nor its quorum device, names its one switch"
+    if needs.get("switch_hand") and (unmanned := _unmanned(item, inventory)):
+        return unmanned
+    if needs.get("feeds") and not feeds(inventory):
+        return "the inventory names no power feed on which a part of the nodes hangs alone"
+    if needs.get("manual_failover") and not (
+        inventory.model.replication is not None and inventory.model.replication.manual_failover
+    ):
+        return "the inventory has no replication with manual_failover"
+    if (losses := needs.get("losses")) is not None and losses > 1 and (short := _short(inventory, losses)):
+        return short
+    if needs.get("even") and len(inventory.model.nodes) % 2:
+        return f"it needs an even number of nodes, the inventory has {len(inventory.model.nodes)}"
+    if (rooms := needs.get("rooms")) is not None and (count := _rooms(inventory)) != rooms:
+        have = f"the inventory has them in {count}" if count else "in the inventory each has its own, or none"
+        return f"it needs nodes in {rooms} rooms, {have}"
+    if needs.get("tiebreaker_node") and not _tiebreaker_node(inventory):
+        return "no node of the inventory stands alone in a third room as the tiebreaker"
+    if needs.get("tiebreaker") and inventory.model.quorum_device is None and not _tiebreaker_node(inventory):
+        return "the inventory has no quorum_device block, nor a node in a third room"
+    simulator = inventory.model.simulator
+    simulated_mains = simulator is not None and (simulator.pdus or simulator.operator is not None)
+    if needs.get("mains") and not simulated_mains:
+        lacking = [name for name, node in inventory.model.nodes.items() if not (node.pdu or node.operator)]
+        if lacking:
+            return f"the inventory has neither pdu nor operator for {', '.join(lacking)}"
+    if needs.get("pbs") and (inventory.model.backup is None or _no_pbs(inventory)):
+        return "the inventory has no backup.pbs block"
+    if needs.get("restore") and (inventory.model.backup is None or inventory.model.backup.restore is None):
+        return "the inventory has no backup.restore block"
+    if needs.get("live_restore"):
+        restore = inventory.model.backup.restore if inventory.model.backup is not None else None
+        if restore is None or not restore.live:
+            return "the inventory does not ask for live restores (backup.restore.live)"
+    for block in ("ceph", "backup", "quorum_device", "replication", "storages"):
+        if needs.get(block) and getattr(inventory.model, block) in (None, {}):
+            return f"the inventory has no {block} block"
+    return None
+
+
+def _unmanned(item: pytest.Item, inventory: Inventory) -> str:
+    """Return the reason to skip the test if its switch has no operator; otherwise an empty string."""
+    callspec = getattr(item, "callspec", None)
+    given = callspec.params.get("switch") if callspec is not None else None
+    name = given if isinstance(given, str) else ""  # pytest has no string for a test without parameters
+    simulator, switch = inventory.model.simulator, inventory.model.switches.get(name)
+    if (simulator is not None and simulator.operator is not None) or (
+        switch is not None and switch.operator is not None
+    ):
+        return ""
+    return f"the inventory names nobody who takes it off the network (switches.{name or 'NAME'}.operator)"
+
+
+def _no_pbs(inventory: Inventory) -> bool:
+    """Return whether the inventory lacks the access to a backup server. A simulated site supplies it."""
+    model = inventory.model
+    return model.simulator is None and (model.backup is None or model.backup.pbs is None)
+
+
+def _short(inventory: Inventory, losses: int) -> str:
+    """Return why the cluster would lose quorum with so many nodes; empty if it would stay quorate.
+
+    Each node has one vote. A quorum device has one with ffsplit, and one less than all nodes together with lms
+    (corosync-qdevice(8)).
+    """
+    nodes, device = len(inventory.model.nodes), inventory.model.quorum_device
+    votes = nodes + (0 if device is None else 1 if device.algorithm == "ffsplit" else nodes - 1)
+    left, quorum = votes - losses, votes // 2 + 1
+    if left >= quorum:
+        return ""
+    lost = "one node" if losses == 1 else f"{losses} nodes"
+    return f"of {votes} votes the loss of {lost} leaves {left}, and quorum takes {quorum}: it would not survive"
+
+
+def _rooms(inventory: Inventory) -> int:
+    """Return the number of rooms with nodes, without the room of a tiebreaker node.
+
+    Returns 0 if each node has a room of its own, or if a node names no room.
+    """
+    rooms = _by_room(inventory)
+    if None in rooms or all(len(nodes) == 1 for nodes in rooms.values()):
+        return 0
+    return len(rooms) - bool(_tiebreaker_node(inventory))
+
+
+def _by_room(inventory: Inventory) -> dict[str | None, list[str]]:
+    rooms: dict[str | None, list[str]] = {}
+    for name, node in inventory.model.nodes.items():
+        rooms.setdefault(node.room, []).append(name)
+    return rooms
+
+
+def _tiebreaker_node(inventory: Inventory) -> bool:
+    """Return whether a node that stands alone in a third room is the tiebreaker."""
+    named = {room: nodes for room, nodes in _by_room(inventory).items() if room is not None}
+    return inventory.model.quorum_device is None and bool(third_room(named))

@@ -1,0 +1,168 @@
+"""Order a run's tests by risk, and among equal risks by the age of their last proof."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from enum import IntEnum
+
+from pytest_pveha.faults.backup_restore import GuestRestored
+from pytest_pveha.faults.catalogue import by_kind
+from pytest_pveha.faults.network import Partition
+from pytest_pveha.history import History, plain
+from pytest_pveha.selection.suite_test import SuiteTest
+
+
+class Risk(IntEnum):
+    """What a test takes away, from the least to the most."""
+
+    NOTHING = 0
+    RESTORE = 1
+    GUEST = 2
+    PART = 3
+    PLANNED = 4
+    NODE = 5
+    MASTER = 6
+    NODES = 7
+    SITE = 8
+    QUORUM = 9
+
+    def __str__(self) -> str:
+        return _WORDS[self]
+
+
+_WORDS = {
+    Risk.NOTHING: "checks",
+    Risk.RESTORE: "restores",
+    Risk.GUEST: "the loss or migration of one guest",
+    Risk.PART: "the loss of a link, a disk or a service",
+    Risk.PLANNED: "planned work on a node",
+    Risk.NODE: "the loss of one node",
+    Risk.MASTER: "the loss of the CRM master",
+    Risk.NODES: "the loss of two nodes",
+    Risk.SITE: "faults that reach all nodes, or a whole room",
+    Risk.QUORUM: "the loss of quorum",
+}
+
+
+def risk(test: SuiteTest) -> Risk:
+    """Return what the test takes away."""
+    declared = test.declared
+    if declared is None:
+        return Risk.NOTHING
+    cuts = Partition.kind in declared.breaks
+    if declared.site_reset:
+        return Risk.QUORUM if cuts else Risk.SITE
+    if cuts and not {"victim", "minority", "node"} & test.params.keys():
+        return Risk.SITE
+    known = by_kind()
+    faults = [known[kind] for kind in declared.breaks]
+    lost = [fault for fault in faults if fault.family == "power" or fault.may_reset]
+    planned = [fault for fault in faults if fault.family == "maintenance"]
+    if declared.combined or (lost and planned):
+        return Risk.NODES
+    if lost or not faults:
+        side = str(test.params.get("victim") or test.params.get("minority") or "")
+        if "+" in side or side.startswith("others-"):
+            return Risk.NODES
+        return Risk.MASTER if side.startswith("crm-master") else Risk.NODE
+    if planned:
+        return Risk.PLANNED
+    families = {fault.family for fault in faults}
+    if families == {"restore"}:
+        return Risk.RESTORE
+    return Risk.GUEST if families == {"guest"} else Risk.PART
+
+
+def in_order(tests: Iterable[SuiteTest], accepted: Mapping[str, str]) -> list[SuiteTest]:
+    """Return the tests in the order in which they run. Those that judge the same event follow each other.
+
+    Args:
+        accepted: test → when an earlier run accepted it last (UTC).
+    """
+    given = list(tests)
+    oldest: dict[str, str] = {}
+    first: dict[str, int] = {}
+    risks: dict[str, Risk] = {}
+    for place, test in enumerate(given):
+        event = test.event or test.id
+        when = accepted.get(plain(test.id), "")
+        oldest[event] = min(when, oldest.get(event, when))
+        first.setdefault(event, place)
+        risks[event] = max(risk(test), risks.get(event, Risk.NOTHING))
+
+    def key(test: SuiteTest) -> tuple[Risk, str, int]:
+        event = test.event or test.id
+        return risks[event], oldest[event], first[event]
+
+    return sorted(given, key=key)
+
+
+def nights(
+    tests: Iterable[SuiteTest], accepted: Mapping[str, str], takes: Callable[[SuiteTest], float], within: float
+) -> list[list[SuiteTest]]:
+    """Distribute the tests over nights: first what was never proven, or the longest ago.
+
+    Args:
+        accepted: as for ``in_order``.
+        takes: returns the seconds that a test takes, with its event.
+        within: the seconds of one night. A test that takes longer has a night of its own.
+    """
+    events: dict[str, list[SuiteTest]] = {}
+    for test in in_order(tests, accepted):
+        events.setdefault(test.event or test.id, []).append(test)
+    oldest_first = sorted(
+        events.values(), key=lambda judging: min(accepted.get(plain(test.id), "") for test in judging)
+    )
+    plans: list[list[SuiteTest]] = []
+    left = 0.0
+    for judging in oldest_first:
+        needed = takes(judging[0])
+        if not plans or needed > left:
+            plans.append([])
+            left = within
+        plans[-1] += judging
+        left -= needed
+    return [in_order(night, accepted) for night in plans]
+
+
+def safer_failure(test: SuiteTest, verdicts: Sequence[tuple[SuiteTest, str]]) -> str | None:
+    """Return why the test is too risky now: a test that takes less away was not accepted. None if it may run.
+
+    This applies from the loss of a node upwards. A test that is not proven doesn't count: it didn't run. Nor does a
+    restore whose copy is gone: failovers don't depend on backups.
+
+    Args:
+        verdicts: the run's earlier tests with their verdicts.
+    """
+    mine = risk(test)
+    if mine < Risk.NODE:
+        return None
+    for earlier, verdict in verdicts:
+        unsafe = ("dirty",) if risk(earlier) is Risk.RESTORE else ("rejected", "invalid", "inconclusive", "dirty")
+        if Risk.NOTHING < risk(earlier) < mine and verdict in unsafe:
+            return (
+                f"{earlier.id} was {verdict}, and {mine} is riskier than {risk(earlier)}; correct that first, or "
+                "accept the risk with a waiver"
+            )
+    return None
+
+
+def restore_unproven(test: SuiteTest, verdicts: Sequence[tuple[SuiteTest, str]], history: History) -> str | None:
+    """Return why the test may not take a node down on a site that requires a proven restore. None if it may run.
+
+    All restores of this run must be accepted. A run without any needs an earlier one that was.
+
+    Args:
+        verdicts: the run's earlier tests with their verdicts.
+    """
+    if risk(test) < Risk.NODE:
+        return None
+    tried = [(earlier, verdict) for earlier, verdict in verdicts if risk(earlier) is Risk.RESTORE]
+    for earlier, verdict in tried:
+        if verdict not in ("accepted", "not applicable", "waived"):
+            return f"{earlier.id} was {verdict}, and the site requires a proven restore (backup.restore.required)"
+    if "accepted" in (verdict for _, verdict in tried):
+        return None
+    if any(proof.cell.fault == GuestRestored.kind for proof in history.proofs):
+        return None
+    return "no run has proven a restore, which the site requires (backup.restore.required); run suites/backup first"

@@ -1,0 +1,165 @@
+"""A test of the suites as its marks and fixtures describe it: interpreted once, and kept on the pytest item."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from functools import cached_property
+from typing import Any
+
+import pytest
+
+from pytest_pveha.clock import LiveClock
+from pytest_pveha.errors import UsageError
+from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.scenario.destructive_marker import Declared
+from pytest_pveha.scenario.events import EVENTS, Event
+from pytest_pveha.scenario.roles import LED
+from pytest_pveha.selection.needs import not_applicable, unprovable
+from pytest_pveha.selection.waivers import waives
+
+FIXTURES = frozenset({"pytest_pveha.hooks.fixtures", "pytest_pveha.hooks.released_fixtures"})
+"""The modules of our fixtures. A test that uses one of these fixtures is a suite test."""
+
+INVENTORY = pytest.StashKey[Inventory]()
+"""On pytest's config: the inventory of this session."""
+
+LOST = frozenset({"lost", "residents"})
+"""The fixtures for the HA guests of the victim. Before a test that uses one, another node may be made CRM master."""
+
+_STEP = re.compile(r"step-\d+(?=\]$)")
+
+_KEPT = pytest.StashKey["SuiteTest | None"]()
+
+
+class SuiteTest:
+    """What one suite test breaks, whom it hits, and whether it applies and counts on this site."""
+
+    def __init__(self, item: pytest.Item, inventory: Inventory) -> None:
+        self.item = item
+        self._inventory = inventory
+        self.params: Mapping[str, Any] = getattr(getattr(item, "callspec", None), "params", {})
+        """The values that the test is parametrised with, by fixture."""
+        self.fixtures = frozenset[str](getattr(item, "fixturenames", ()))
+
+    @property
+    def id(self) -> str:
+        """The id as pytest prints it. Other plugins may change it after the collection."""
+        return self.item.nodeid
+
+    @cached_property
+    def title(self) -> str:
+        """What the test promises: the first line of its docstring."""
+        text = (getattr(getattr(self.item, "function", None), "__doc__", None) or self.item.name).strip()
+        return str(text.splitlines()[0])
+
+    @cached_property
+    def only_looks(self) -> bool:
+        """Whether the test has the mark ``readiness``, and so may break nothing."""
+        return self.item.get_closest_marker("readiness") is not None
+
+    @cached_property
+    def declared(self) -> Declared | None:
+        """What the test says that it breaks; None if it only looks.
+
+        If the victim must run HA guests, the run may first make another node CRM master.
+
+        Raises:
+            pytest.UsageError: the mark ``destructive`` has an unknown word or value.
+        """
+        if self.only_looks:
+            return None
+        marker = self.item.get_closest_marker("destructive")
+        kind = self._kind_of_event
+        try:
+            declared = kind.declared if kind else Declared.of(marker.kwargs if marker is not None else {})
+        except UsageError as error:
+            raise pytest.UsageError(f"{self.id}: {error}") from None
+        if LOST & self.fixtures and self.params.get("victim") in LED:
+            return declared.with_another_master()
+        return declared
+
+    @property
+    def of_all_roles(self) -> str:
+        """What the test's instances for all roles have in common: the id of the test or its event without the role."""
+        role = next((str(self.params[name]) for name in ("victim", "minority", "room") if name in self.params), "")
+        return (self.event or self.id).replace(role, "", 1) if role else self.id
+
+    @cached_property
+    def losses(self) -> int:
+        """How many nodes the site must survive losing at the same time, by the mark ``needs``."""
+        return max((int(mark.kwargs.get("losses", 0)) for mark in self.item.iter_markers("needs")), default=0)
+
+    @cached_property
+    def event(self) -> str | None:
+        """The id of the event that the test judges; None if it judges none."""
+        kind = self._kind_of_event
+        return kind.id_for(self.params, "".join(_STEP.findall(self.id))) if kind else None
+
+    @cached_property
+    def _kind_of_event(self) -> Event | None:
+        """The event's description.
+
+        Raises:
+            pytest.UsageError: the test judges several events.
+        """
+        names = sorted(self.fixtures & EVENTS.keys())
+        if len(names) > 1:
+            raise pytest.UsageError(f"{self.id}: a test judges one event, not {' and '.join(names)}; make two tests")
+        return EVENTS[names[0]] if names else None
+
+    @cached_property
+    def not_applicable(self) -> str | None:
+        """Why the test does not apply to this site; None if it does."""
+        return not_applicable(self.item, self._inventory)
+
+    @cached_property
+    def unprovable(self) -> str | None:
+        """Which redundancy the site lacks to pass the test; None if it lacks none."""
+        return unprovable(self.item, self._inventory)
+
+    @cached_property
+    def waived(self) -> str | None:
+        """Why the test is waived today, by whom, and until when; None if it counts."""
+        today = LiveClock().utc().date()
+        for waiver in self._inventory.model.waivers:
+            if waives(waiver, self.id) and today <= waiver.expires:
+                return f"{waiver.reason} ({waiver.owner}, until {waiver.expires.isoformat()})"
+        return None
+
+    def row(self, reason: str | None = None) -> dict[str, str]:
+        """Return the test as the journal lists it."""
+        row = {"id": self.id, "title": self.title}
+        return row if reason is None else {**row, "reason": reason}
+
+
+def suite_test(item: pytest.Item) -> SuiteTest | None:
+    """Return what the marks and fixtures of a suite test say; None for a test that uses none of our fixtures.
+
+    A fixture of another project may have the same name, such as ``site`` or ``cluster``.
+    """
+    if _KEPT not in item.stash:
+        info = getattr(item, "_fixtureinfo", None)
+        definitions = info.name2fixturedefs.values() if info is not None else ()
+        ours = any(same_name and same_name[-1].func.__module__ in FIXTURES for same_name in definitions)
+        inventory = item.config.stash.get(INVENTORY, None)
+        if ours and inventory is None:
+            raise pytest.UsageError(
+                "these tests need a site. Name one with --inventory FILE, "
+                "or try the embedded one: pytest --inventory inventories/sim-3node.yml -m destructive"
+            )
+        item.stash[_KEPT] = SuiteTest(item, inventory) if ours and inventory is not None else None
+    return item.stash[_KEPT]
+
+
+def uses_our(metafunc: pytest.Metafunc, name: str) -> bool:
+    """Return whether a test uses our fixture of that name, and neither another project's nor a parameter of its own."""
+    if name not in metafunc.fixturenames:
+        return False
+    for mark in metafunc.definition.iter_markers("parametrize"):
+        argument = mark.args[0] if mark.args else mark.kwargs.get("argnames", ())
+        names = argument.split(",") if isinstance(argument, str) else argument
+        if name in (parameter.strip() for parameter in names):
+            return False
+    definitions = metafunc.definition._fixtureinfo.name2fixturedefs.get(name) or ()
+    return bool(definitions) and definitions[-1].func.__module__ in FIXTURES

@@ -1,0 +1,1 @@
+"""Starts a simulated site, and reaches it and its clock."""
