@@ -250,7 +250,7 @@ class TestFacts:
     backups: list[dict[str, Any]] = field(default_factory=list)
     """The newest backup of each guest for which somebody looked for one."""
     scene: dict[str, Any] = field(default_factory=dict)
-    """The site right before the first fault, for the rules of every test; see ``judge.always``."""
+    """The site right before the first fault, for the rules of every test; see ``judge.rules``."""
     tasks: list[Task] | None = None
     """The tasks that the cluster ran; None if nobody asked."""
     failed_tasks: list[str] = field(default_factory=list)

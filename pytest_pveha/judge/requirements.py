@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Final, Protocol
 
-from pytest_pveha.judge import always
 from pytest_pveha.judge.coverage import earlier_proofs
 from pytest_pveha.judge.records import Facts, TestFacts, dicts, integer, mapping, strings, text
+from pytest_pveha.judge.rules import SINCE
 from pytest_pveha.record.rules import UNNUMBERED
 
 NOT_PROVEN: Final = "not proven"
@@ -292,7 +292,7 @@ def _without_result(
     Journals under older rules are judged as before: only the guests of this run were looked for.
     """
     opened = {} if facts.open is None else facts.open.data
-    old = (integer(opened.get("rules")) or UNNUMBERED) < always.SINCE
+    old = (integer(opened.get("rules")) or UNNUMBERED) < SINCE
     if not requirement.each or (old and requirement.each == "nodes"):
         return
     if not any(test.verdict == "accepted" for test in ran.values()):

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from pytest_pveha.judge import always
+from pytest_pveha.judge import rules
 from pytest_pveha.judge.claims import ClaimVerdict, evaluate
 from pytest_pveha.judge.coverage import Coverage, coverage
 from pytest_pveha.judge.expected import each_once, ended_by, in_words
@@ -30,6 +30,7 @@ from pytest_pveha.judge.records import (
     text,
 )
 from pytest_pveha.judge.requirements import Answered, answers
+from pytest_pveha.judge.rules.harm_found_by_audits import harm_found_by_audits
 from pytest_pveha.judge.time_spent import Spent, spent
 from pytest_pveha.record.journal import Line
 from pytest_pveha.record.rules import UNNUMBERED
@@ -236,7 +237,7 @@ def judge(lines: Sequence[Line]) -> Verdict:
         *((test.id, test.reason) for test in tests if test.verdict == "not proven"),
         *unwatched.items(),
         *_not_there(facts),
-        *(row for test in facts.tests.values() for row in always.unknown_causes(test)),
+        *(row for test in facts.tests.values() for row in rules.unproven(test)),
         *left_out,
     ]
     return Verdict(
@@ -367,8 +368,8 @@ def _tests(facts: Facts, gate: str, checks: list[dict[str, Any]]) -> list[TestVe
     if gate != "not applicable":
         title = "The site is healthy before anything is broken"
         result.append(TestVerdict(GATE, title, gate, _gate_reason(gate, checks)))
-    rules = (integer(opened.get("rules")) or UNNUMBERED) >= always.SINCE
-    result += [_judged(test, rules=rules) for test in facts.tests.values()]
+    version = integer(opened.get("rules")) or UNNUMBERED
+    result += [_judged(test, version) for test in facts.tests.values()]
     ready = mapping(mapping(facts.left).get("ready"))
     if ready and ready.get("answer") != "yes":
         verdict = "rejected" if ready.get("answer") == "no" else "inconclusive"
@@ -402,21 +403,21 @@ def _why_not_run(facts: Facts, gate: str, checks: Sequence[dict[str, Any]]) -> s
     )
 
 
-def _judged(test: TestFacts, *, rules: bool) -> TestVerdict:
-    """Judge the test by its claims and, if its journal is new enough, by the rules for every test."""
+def _judged(test: TestFacts, version: int) -> TestVerdict:
+    """Judge the test by its claims, and by the rules for every test that its journal's version has."""
     if (why := _out_of_scope(test)) is not None:
         return TestVerdict(test.id, test.title, "not applicable", why)
     claims = tuple(evaluate(test, claim) for claim in test.claims)
-    always_claimed = tuple(always.judged(test)) if rules else ()
+    always_claimed = tuple(rules.judged(test, version))
     broken = [claim for claim in always_claimed if claim.verdict != "accepted"]
     missed_claims = [claim for claim in claims if claim.verdict not in ("accepted", "not proven")]
     if audited := {verdict for verdict, _ in _audit_findings(test)}:  # these say the same, and more
-        broken = [claim for claim in broken if claim.measure != always.harm_found_by_audits.__name__]
+        broken = [claim for claim in broken if claim.measure != harm_found_by_audits.__name__]
         missed_claims = [
             claim for claim in missed_claims if claim.measure != _VIOLATIONS or claim.verdict not in audited
         ]
-    broken = always.without_echoes(broken)
-    first_of_rule = {claim.measure: claim for claim in reversed(broken) if always.is_cause(claim)}
+    broken = rules.without_echoes(broken)
+    first_of_rule = {claim.measure: claim for claim in reversed(broken) if rules.is_cause(claim)}
     causes = [claim for claim in broken if claim in first_of_rule.values()]  # more would crowd out what led to them
     findings = [
         *((claim.verdict, claim.reason) for claim in causes),

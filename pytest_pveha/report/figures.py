@@ -10,8 +10,8 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
-from pytest_pveha.judge.always import RULES
 from pytest_pveha.judge.registry import MEASURES
+from pytest_pveha.judge.rules import RULES
 from pytest_pveha.report import words
 
 _RANK: Final = {"accepted": 0, "rejected": 2}

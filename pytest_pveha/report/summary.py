@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from pytest_pveha.judge.always import RULES
+from pytest_pveha.judge.rules import RULES
 from pytest_pveha.judge.verdict import WORST_FIRST
 from pytest_pveha.report import words
 from pytest_pveha.report.compared import Since, day, since

@@ -39,6 +39,7 @@ from pytest_pveha.observe.ha import PASSING, all_known, nobody_moves
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.questions import Contact, Terminal
 from pytest_pveha.observe.state import configuration, software
+from pytest_pveha.observe.state.addresses import Addresses
 from pytest_pveha.observe.state.attribution import as_people_left_it, moved, settings_as_left
 from pytest_pveha.observe.state.settings import changed
 from pytest_pveha.observe.state.snapshot import (
@@ -50,7 +51,6 @@ from pytest_pveha.observe.state.snapshot import (
     take,
     with_settings,
 )
-from pytest_pveha.observe.watchers.new_addresses import Addresses
 from pytest_pveha.readiness.check import Finding
 from pytest_pveha.readiness.checks import run_checks
 from pytest_pveha.record.healer import take as take_lease

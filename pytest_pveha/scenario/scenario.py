@@ -30,11 +30,11 @@ from pytest_pveha.observe.news import expected
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.reachable import answering
 from pytest_pveha.observe.room_latency import measure
+from pytest_pveha.observe.state.addresses import Addresses
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.observe.watchers.canary_writes import Ledger
 from pytest_pveha.observe.watchers.ceph_witness import CephWitness
 from pytest_pveha.observe.watchers.guest_ends import note_guest_ends
-from pytest_pveha.observe.watchers.new_addresses import Addresses
 from pytest_pveha.observe.watchers.witness import Witness
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.scenario.as_before import AsBefore

@@ -14,20 +14,22 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.judge.measured import Measured
 from pytest_pveha.judge.measures.slowness import ENOUGH, FEW
 from pytest_pveha.judge.measures.writes import mean_of, write_ratio
+from pytest_pveha.judge.rules import WATCHERS
 from pytest_pveha.observe.answer import Answer, cant_tell, no, together, yes
 from pytest_pveha.observe.arbiters import MonWitness
 from pytest_pveha.observe.audits import CLUSTER
 from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.state.addresses import Addresses
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.observe.watchers.canary_writes import Ledger
 from pytest_pveha.observe.watchers.ceph_witness import CephWitness
 from pytest_pveha.observe.watchers.cluster_tasks import ClusterTasks, work_under_way
-from pytest_pveha.observe.watchers.guest_processes import GuestProcesses
-from pytest_pveha.observe.watchers.new_addresses import Addresses, NewAddresses
+from pytest_pveha.observe.watchers.guest_processes import guest_processes
+from pytest_pveha.observe.watchers.registry import Watchers, named
 from pytest_pveha.observe.watchers.sampler import Probe
 from pytest_pveha.observe.watchers.sampler_process import sampler
 from pytest_pveha.observe.watchers.slow_probes import SlowProbes, slow_probes
-from pytest_pveha.observe.watchers.vm_counters import VmCounters
+from pytest_pveha.observe.watchers.vm_counters import vm_counters
 from pytest_pveha.observe.watchers.witness import Witness
 from pytest_pveha.scenario.answer_times import AnswerTimes
 from pytest_pveha.scenario.objectives import Objectives
@@ -73,10 +75,9 @@ class Watch:
         self._slow_probes = SlowProbes(observer)
         self._witnesses: list[Witness | CephWitness | MonWitness] = []
         self._before, self._objectives = before, objectives
-        self._guest_processes: GuestProcesses | None = None
-        self._vm_counters: VmCounters | None = None
-        self._addresses = addresses
-        self._new_addresses: NewAddresses | None = None
+        running = {sid for sid in site.guests.sids if before.guests.get(sid, "").startswith("running@")}
+        self._watchers = Watchers(observer, running, addresses, self._probe_slowly)
+        self._for_rules = False
         self._tasks = ClusterTasks(observer)
         self._all_canaries = False
         self._has_baseline = self._broken = False
@@ -115,17 +116,16 @@ class Watch:
         self._observer.look()
 
     def for_every_rule(self) -> None:
-        """Watch what the rules for every test need (``judge.always``), and write how the site was. Idempotent."""
-        if self._guest_processes is not None:
+        """Watch what the rules for every test need (``judge.rules``), and write how the site was. Idempotent."""
+        if self._for_rules:
             return
         site, objectives = self._observer.site, self._objectives
-        nodes = site.nodes
         rto = {guest.sid: objectives.rto.of(guest) for guest in site.guests}
         stall = {guest.sid: objectives.write_stall.of(guest) for guest in site.guests if site.has_ceph}
         canaries = [guest for guest in site.guests if guest.canary]
         rpo = {guest.sid: objectives.rpo.of(guest) for guest in self._replicated(canaries)}
         scene = {
-            "nodes": list(nodes.names),
+            "nodes": list(site.nodes.names),
             "guests": {
                 sid: {"was": was, "ha": sid in self._before.services, "rto": rto.get(sid), "stall": stall.get(sid)}
                 for sid, was in sorted(self._before.guests.items())
@@ -145,14 +145,10 @@ class Watch:
         self._observer.write("scene", scene)
         self._probe_slowly(*site.guests)
         self._slow_probes.watch(probe for guest in site.guests for probe in slow_probes(self._observer, guest))
-        running = {sid for sid in site.guests.sids if self._before.guests.get(sid, "").startswith("running@")}
-        self.ledger.start(guest for guest in canaries if guest.sid in running)
-        self._guest_processes = GuestProcesses(self._observer, nodes)
-        self._vm_counters = VmCounters(self._observer, running)
-        if self._addresses is not None and self._addresses.guests:
-            self._new_addresses = NewAddresses(
-                self._observer, self._addresses, self._guest_processes, self._probe_slowly
-            )
+        self.ledger.start(guest for guest in canaries if guest.sid in self._watchers.running)
+        self._for_rules = True
+        for name in WATCHERS:
+            self._watchers.start(named(name))
         self._observer.add_listener(self._tasks)
 
     def _probe_slowly(self, *guests: Guest) -> None:
@@ -225,19 +221,21 @@ class Watch:
 
     def failed_requests(self) -> dict[str, Answer]:
         """Return the VMs whose disk requests have failed since the first fault."""
-        return {} if self._vm_counters is None else self._vm_counters.failed()
+        counters = self._watchers.started(vm_counters)
+        return {} if counters is None else counters.failed()
 
     def catch_up(self) -> None:
         """Give the probes time to see the end of an outage, such as of a container that has just come home."""
         site, answers = self._observer.site, self._observer.guest_answers
-        running = [guest for guest in site.guests if self._before.guests.get(guest.sid, "").startswith("running@")]
+        running = [guest for guest in site.guests if guest.sid in self._watchers.running]
         deadline = site.clock.deadline(CATCH_UP)
         while any(map(answers.silent, running)) and deadline.remaining() > 0:
             site.clock.sleep(0.5)
 
     def note_tasks(self, victims: Collection[str]) -> None:
         """Write which tasks the cluster ran during the test. Guests on these nodes didn't end of their own accord."""
-        ended = {} if self._guest_processes is None else self._guest_processes.ended
+        processes = self._watchers.started(guest_processes)
+        ended = {} if processes is None else processes.ended
         nodes = [node for node in self._observer.site.nodes if node.name in ended and node.name not in victims]
         self._tasks.write([(node, ended[node.name]) for node in nodes])
 
@@ -322,12 +320,7 @@ class Watch:
                 stopping.callback(witness.stop)
             stopping.callback(self._sampler.stop)
             stopping.callback(self._slow_probes.stop)
-            if self._guest_processes is not None:
-                stopping.callback(self._guest_processes.stop)
-            if self._vm_counters is not None:
-                stopping.callback(self._vm_counters.stop)
-            if self._new_addresses is not None:
-                stopping.callback(self._new_addresses.stop)
+            stopping.callback(self._watchers.stop)
         self._observer.guest_answers.end()
 
 

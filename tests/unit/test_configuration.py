@@ -20,6 +20,7 @@ from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell_reading import Answers, Reading
 from pytest_pveha.observe import audits
+from pytest_pveha.observe.audits import as_found
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import configuration
 from pytest_pveha.observe.state.configuration import Change, changes, compare, unread
@@ -310,7 +311,7 @@ def test_a_change_that_nobody_made_is_harm_if_all_logs_were_read(readable, verdi
     monkeypatch.setattr(
         configuration, "read", lambda observer, names: {**FOUND, "vm:101": {**FOUND["vm:101"], "x": "1"}}
     )
-    monkeypatch.setattr(audits, "wait_until", lambda condition, within, observer, every: condition.ask(observer))
+    monkeypatch.setattr(as_found, "wait_until", lambda condition, within, observer, every: condition.ask(observer))
     (audit,) = (audit for audit in audits.CLUSTER if audit.name == "configuration")
     answer = audit.ask(SimpleNamespace(found=SimpleNamespace(configuration=FOUND, configured_at=5.0), observer=there))
     assert answer.verdict == verdict

@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 from journal_builder import TEST, accepted_run, chained
 
-from pytest_pveha.judge.always import SINCE
 from pytest_pveha.judge.records import Facts, Fault, Path, TestFacts
 from pytest_pveha.judge.requirements import COVERED, REQUIREMENTS, Answered, Requirement, answers, is_named
+from pytest_pveha.judge.rules import SINCE
 from pytest_pveha.judge.verdict import WORST_FIRST, judge
 from pytest_pveha.record.journal import Line
 from pytest_pveha.record.rules import RULES

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from journal_builder import TEST, Entry, accepted_run, chained, changed, ns, samples, seen
 
-from pytest_pveha.judge.always import RULES
 from pytest_pveha.judge.measures.durations import judge_downtime, judge_recovery_time
 from pytest_pveha.judge.records import TestFacts, gather
+from pytest_pveha.judge.rules import RULES
 
 SID = "vm:101"
 

@@ -12,10 +12,13 @@ from journal_builder import FAULT_AT, TEST, S, accepted_run, chained, changed, c
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.handles.guest import Guest
-from pytest_pveha.judge import always, data_loss, lost_writes, rebuild_slowdown, write_stall
+from pytest_pveha.judge import data_loss, lost_writes, rebuild_slowdown, write_stall
 from pytest_pveha.judge.measures import writes as measures
 from pytest_pveha.judge.records import Fault, Seen, Task, TestFacts
 from pytest_pveha.judge.registry import MEASURES
+from pytest_pveha.judge.rules.forgotten_writes import forgotten_writes
+from pytest_pveha.judge.rules.harm_to_bystanders import harm_to_bystanders
+from pytest_pveha.judge.rules.runs_on_two_nodes import _lives_at_once
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.record.kinds import FIELDS
 
@@ -236,7 +239,7 @@ def test_an_unread_life_of_a_moved_container_is_no_double_run() -> None:
         brief = read(OLD, 20, 100, mine=False, uptime=None, asked=ns(212), answered=ns(212.1)) | {"of": "brief"}
         test = facts(*({**line, "guest": sid} for line in (*HEALTHY, brief)))
         test.seen += seen
-        return always._lives_at_once(test, sid)
+        return _lives_at_once(test, sid)
 
     def moved(sid: str) -> Seen:
         return Seen(f"service/{sid}", "started@pve1", "started@pve2", ns(5), ns(15), "api")
@@ -408,7 +411,7 @@ def test_no_test_may_lose_writes(lost: int, rpo: int, down: str, claims: list[st
     found.faults[0].down = (down,)
     found.scene = {"nodes": ["pve1"], "guests": {SID: {"was": "running@pve1"}}, "canaries": {SID: {"rpo": rpo}}}
     found.claims = [{"measure": measure, "subject": SID} for measure in claims]
-    assert [breach.count for breach in always.forgotten_writes(found)] == breaches
+    assert [breach.count for breach in forgotten_writes(found)] == breaches
 
 
 @pytest.mark.parametrize(("objective", "claims", "harmed"), [(35, [], 1), (90, [], 0), (35, ["write_stall"], 0)])
@@ -418,7 +421,7 @@ def test_the_writes_of_a_bystander_must_not_stall(objective: int, claims: list[s
     found = facts(HEALTHY[0], check(170), read(NEW, 180, 290, long=[long], gaps=[[20, 100], [6000, 1]]))
     found.scene = {"nodes": ["pve2"], "guests": {SID: {"was": "running@pve2"}}, "canaries": {SID: {"stall": objective}}}
     found.claims, found.tasks = [{"measure": measure, "subject": SID} for measure in claims], []
-    breaches = list(always.harm_to_bystanders(found))
+    breaches = list(harm_to_bystanders(found))
     assert [breach.why.startswith("its writes stalled for at least 60 s") for breach in breaches] == [True] * harmed
 
 
@@ -428,7 +431,7 @@ def test_the_writes_of_a_bystander_must_not_crawl(took: int, tasks: list[Task], 
     found = facts(HEALTHY[0], read(OLD, 310, 340, took=[[took, 151]]), check(341))
     found.scene = {"nodes": ["pve2"], "guests": {SID: {"was": "running@pve2"}}, "slowdown": 1.5}
     found.tasks = tasks
-    assert len(list(always.harm_to_bystanders(found))) == harmed
+    assert len(list(harm_to_bystanders(found))) == harmed
 
 
 @pytest.mark.parametrize(("canary", "harmed"), [({"ceph": False}, 1), ({"ceph": True}, 0), ({}, 0)])
@@ -438,4 +441,4 @@ def test_ceph_excuses_only_the_slow_writes_of_guests_on_it(canary: dict[str, boo
     guests = {SID: {"was": "running@pve2", "stall": 35.0}}
     found.scene = {"nodes": ["pve2"], "guests": guests, "canaries": {SID: canary}, "slowdown": 1.5}
     found.tasks = []
-    assert len(list(always.harm_to_bystanders(found))) == harmed
+    assert len(list(harm_to_bystanders(found))) == harmed

@@ -12,7 +12,8 @@ from pytest_pveha.clock import SECOND, Instant
 from pytest_pveha.handles.application import Host
 from pytest_pveha.handles.guest import Guest, TcpProbe
 from pytest_pveha.handles.services import Cards, cards
-from pytest_pveha.observe.watchers.new_addresses import Addresses, NewAddresses, successor
+from pytest_pveha.observe.state.addresses import Addresses, successor
+from pytest_pveha.observe.watchers.new_addresses import NewAddresses
 
 MAC = "bc:24:11:00:00:65"
 OLD, NEW, TAKEN = "192.0.2.7", "192.0.2.8", "192.0.2.9"

@@ -1,4 +1,4 @@
-"""The cluster's tasks during a test. ``judge.always`` needs them to tell people's work from harm."""
+"""The cluster's tasks during a test. ``judge.rules`` needs them to tell people's work from harm."""
 
 from __future__ import annotations
 

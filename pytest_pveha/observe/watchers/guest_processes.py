@@ -1,6 +1,6 @@
 """Read every node's process table while faults are tried, and write where each guest runs.
 
-A task of its own asks the nodes, so that no wait of the test takes longer. ``judge.always`` needs these lines.
+A task of its own asks the nodes, so that no wait of the test takes longer.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node, Processes
 from pytest_pveha.observe.observer import ANEW, Observer, begun
 from pytest_pveha.observe.reachable import answering
+from pytest_pveha.observe.watchers.registry import Watchers, watcher
 from pytest_pveha.observe.watchers.streaks import Streaks
 
 EVERY = 15 * SECOND
@@ -137,3 +138,9 @@ class GuestProcesses:
         self._changed = high
         what = {"what": f"runs/{sid}@{node}", "old": old, "new": new}
         self._observer.write("seen", {**what, "low": low, "high": high, "source": "process table"})
+
+
+@watcher
+def guest_processes(watchers: Watchers) -> GuestProcesses:
+    """Write ``runs/SID@NODE`` and the nodes' boots."""
+    return GuestProcesses(watchers.observer, watchers.observer.site.nodes)

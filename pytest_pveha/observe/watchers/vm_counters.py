@@ -15,6 +15,7 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.vm_counts import Counts
 from pytest_pveha.observe.answer import Answer, no
 from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.watchers.registry import Watchers, watcher
 
 EVERY = 30
 """Seconds between two readings. Each makes a node ask all its QEMUs, as pvestatd does every ten seconds."""
@@ -119,3 +120,9 @@ class VmCounters:
     def _write(self, what: str, new: str, low: int, high: int, source: str) -> None:
         line = {"what": what, "old": None, "new": new, "low": low, "high": high, "source": source}
         self._observer.write("seen", line)
+
+
+@watcher
+def vm_counters(watchers: Watchers) -> VmCounters:
+    """Write ``halts/SID`` and ``reboots/SID``."""
+    return VmCounters(watchers.observer, watchers.running)

@@ -1,51 +1,12 @@
-"""The commands of a simulated node: those that this product, testinfra and curious people use. One module a subject."""
+"""The commands of a simulated node: those that this product, testinfra and curious people use.
 
-from pytest_pveha.sim.servers.commands import (
-    accounts,
-    bmc,
-    ceph,
-    clocks,
-    cluster,
-    curl,
-    files,
-    filters,
-    going_down,
-    guest_processes,
-    guests,
-    journal,
-    links,
-    network,
-    next_boot,
-    packages,
-    processes,
-    storage,
-    system,
-    tasks,
-    units,
-)
-from pytest_pveha.sim.servers.commands.registry import COMMANDS
+A command is a function with the decorator ``command`` in any file here.
+"""
 
-__all__ = [
-    "COMMANDS",
-    "accounts",
-    "bmc",
-    "ceph",
-    "clocks",
-    "cluster",
-    "curl",
-    "files",
-    "filters",
-    "going_down",
-    "guest_processes",
-    "guests",
-    "journal",
-    "links",
-    "network",
-    "next_boot",
-    "packages",
-    "processes",
-    "storage",
-    "system",
-    "tasks",
-    "units",
-]
+from importlib import import_module
+from pkgutil import iter_modules
+
+from pytest_pveha.sim.servers.commands.registry import COMMANDS as COMMANDS
+
+for _file in iter_modules(__path__):
+    import_module(f"{__name__}.{_file.name}")

@@ -25,11 +25,12 @@ from journal_builder import (
     without,
 )
 
-from pytest_pveha.judge.always import RULES, SINCE
 from pytest_pveha.judge.measures import durations
 from pytest_pveha.judge.measures.durations import judge_downtime
 from pytest_pveha.judge.records import SECOND, Task, Took, gather
+from pytest_pveha.judge.rules import RULES, SINCE, WATCHERS
 from pytest_pveha.judge.verdict import judge
+from pytest_pveha.observe.watchers.registry import named
 from pytest_pveha.record.latency import step
 from pytest_pveha.report.terminal import summary_lines
 
@@ -45,6 +46,19 @@ def result_of(rule: str, *more: Entry) -> tuple[str, str, str]:
     test = judged([*run[:-3], *more, *run[-3:]])
     (claim,) = (claim for claim in test["claims"] if claim["measure"] == rule)
     return claim["verdict"], claim["subject"], test["verdict"]
+
+
+def test_every_watcher_that_a_rule_names_exists() -> None:
+    assert WATCHERS
+    assert tuple(named(name).__name__ for name in WATCHERS) == WATCHERS
+
+
+def test_a_rule_does_not_judge_runs_from_before_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    """They didn't watch for it. The older rules still judge them."""
+    monkeypatch.setitem(RULES, "relapses", replace(RULES["relapses"], since=SINCE + 1))
+    for version in (SINCE, SINCE + 1):
+        measures = {claim["measure"] for claim in judged([run_open(rules=version), *accepted_run()[1:]])["claims"]}
+        assert ("relapses" in measures, "late_returns" in measures) == (version > SINCE, True)
 
 
 def test_a_good_run_meets_every_rule() -> None:

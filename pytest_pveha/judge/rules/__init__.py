@@ -1,0 +1,85 @@
+"""The rules that every destructive test must meet, whatever it claims itself. Their results are reported like claims.
+
+A rule is one file here with one function that has the decorator ``rule``.
+
+Method: docs/explanation/method.md, "Rules for every test".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from importlib import import_module
+from pkgutil import iter_modules
+from typing import Final
+
+from pytest_pveha.errors import Inconclusive
+from pytest_pveha.judge.claims import ClaimVerdict
+from pytest_pveha.judge.measured import counted
+from pytest_pveha.judge.records import TestFacts
+from pytest_pveha.judge.rules.rule import EVERYBODY, REGISTERED, Breach, NoSubject, Rule
+from pytest_pveha.judge.scene import begin_of_faults
+
+for _file in iter_modules(__path__):
+    import_module(f"{__name__}.{_file.name}")
+
+RULES: Final[Mapping[str, Rule]] = {rule.name: rule for rule in sorted(REGISTERED, key=lambda rule: rule.rank)}
+"""Every rule by its name, in the order of verdicts."""
+
+SINCE: Final = min(rule.since for rule in RULES.values())
+"""The first version of the rules for judging that has any."""
+
+WATCHERS: Final = tuple(dict.fromkeys(name for rule in RULES.values() for name in rule.watchers))
+"""The watchers that the rules need."""
+
+
+def judged(test: TestFacts, version: int) -> list[ClaimVerdict]:
+    """Judge the test by every rule of that version; by none if it injected no fault, or only short trials."""
+    if begin_of_faults(test) is None:
+        return []
+    return [verdict for rule in RULES.values() if rule.since <= version for verdict in _judged_by(rule.name, test)]
+
+
+def _judged_by(name: str, test: TestFacts) -> list[ClaimVerdict]:
+    title = name.replace("_", " ")
+    breaches: list[Breach] = []
+    try:
+        for breach in RULES[name].check(test):
+            breaches.append(breach)
+    except NoSubject:
+        return []
+    except Inconclusive as error:
+        if not breaches:
+            reason = f"{title} could not be measured: {error}"
+            return [ClaimVerdict(name, EVERYBODY, None, "count", "none", 0, "inconclusive", reason)]
+    if not breaches:
+        return [ClaimVerdict(name, EVERYBODY, counted(0, 0), "count", "none", 0, "accepted", f"{title} is 0")]
+    return [
+        ClaimVerdict(
+            measure=name,
+            subject=breach.subject,
+            measured=counted(breach.count, breach.count),
+            unit="count",
+            op="none",
+            objective=0,
+            verdict="rejected",
+            reason=f"{title} of {breach.subject} is {breach.count}, objective none: {breach.why}",
+        )
+        for breach in breaches
+    ]
+
+
+def is_cause(broken: ClaimVerdict) -> bool:
+    """Return whether a reason should name this breach first, because it causes other findings."""
+    return broken.verdict == "rejected" and RULES[broken.measure].cause
+
+
+def without_echoes(broken: Sequence[ClaimVerdict]) -> list[ClaimVerdict]:
+    """Return the breaches that a reason should name. A guest's second process also starts and ends, unasked."""
+    certain = {(claim.measure, claim.subject) for claim in broken if claim.verdict == "rejected"}
+    return [claim for claim in broken if (RULES[claim.measure].echo_of, claim.subject) not in certain]
+
+
+def unproven(test: TestFacts) -> Iterator[tuple[str, str]]:
+    """Yield what the rules couldn't decide about the test, each with the reason."""
+    for rule in RULES.values():
+        yield from rule.unproven(test)

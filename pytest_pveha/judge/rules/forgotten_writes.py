@@ -1,0 +1,22 @@
+"""No durable write is lost."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from pytest_pveha.judge import scene
+from pytest_pveha.judge.measures.writes import surely_lost
+from pytest_pveha.judge.records import TestFacts, mapping
+from pytest_pveha.judge.rules.rule import Breach, NoSubject, rule
+
+
+@rule("lost {count} of its writes", since=3, rank=7)
+def forgotten_writes(test: TestFacts) -> Iterator[Breach]:
+    """No canary loses a write that was read back as durable, unless the test judges its writes itself."""
+    scene.nodes(test)
+    canaries = mapping(test.scene.get("canaries"))
+    if not canaries:
+        raise NoSubject
+    for sid in sorted(canaries.keys() - scene.claimed(test, "lost_writes", "data_loss")):
+        if lost := surely_lost(test, sid):
+            yield Breach(sid, lost, "writes that its disk had acknowledged are gone")

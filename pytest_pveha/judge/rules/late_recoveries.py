@@ -1,0 +1,56 @@
+"""Each HA guest is back within its RTO."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from pytest_pveha.errors import Inconclusive
+from pytest_pveha.judge import guest_history as history
+from pytest_pveha.judge import scene
+from pytest_pveha.judge.guest_history import BY_PEOPLE, silences, touches
+from pytest_pveha.judge.measured import seconds_down, seconds_up
+from pytest_pveha.judge.outages import timing_probes
+from pytest_pveha.judge.records import NEVER, TestFacts, mapping, real
+from pytest_pveha.judge.rules.rule import Breach, NoSubject, rule
+
+STOPPED: Final = ("request_stop", "stopped")
+"""States in which somebody asked HA to stop a service."""
+
+TIMES_AWAY: Final = ("downtime", "recovery_time", "recovery_in_turn", "time_after_return")
+"""Measures of how long a guest is away. A test that claims one has a time of its own for the guest."""
+
+
+@rule("recovered too late", since=3, rank=3, watchers=("new_addresses",))
+def late_recoveries(test: TestFacts) -> Iterator[Breach]:
+    """No outage of a guest under HA lasts longer than its RTO, unless the test claims another time for it.
+
+    A claim doesn't cover outages that begin after it and after the last heal, such as on the way home.
+    """
+    scene.nodes(test)
+    guests = {sid: mapping(row) for sid, row in mapping(test.scene.get("guests")).items()}
+    limits = {sid: rto for sid, row in guests.items() if row.get("ha") is True and (rto := real(row.get("rto")))}
+    if not limits:
+        raise NoSubject
+    begin, unsure = scene.begin_of_faults(test) or 0, ""
+    claimed = scene.claimed(test, *TIMES_AWAY)
+    later = max([test.claimed_at or NEVER, *(fault.healed_at or 0 for fault in test.faults)])
+    for sid, rto in sorted(limits.items()):
+        stopped = [
+            (seen.low, seen.high) for seen in test.told(f"service/{sid}") if seen.new.partition("@")[0] in STOPPED
+        ]
+        away = [outage for probe in timing_probes(test, sid) for outage in silences(test, probe)]
+        away = [outage for outage in away if outage.end[1] > begin]
+        away = [outage for outage in away if outage.begin[0] and not touches(outage.possibly, stopped)]
+        away = [outage for outage in away if sid not in claimed or outage.begin[0] > later]
+        if not away:
+            continue
+        begun, ended = max((outage.surely for outage in away), key=lambda span: span[1] - span[0])
+        least = seconds_down(ended - begun)
+        most = seconds_up(max(end - start for start, end in (outage.possibly for outage in away)))
+        if least > rto and not touches((begun, ended), history.tasks(test, sid, BY_PEOPLE)):
+            yield Breach(sid, 1, f"it did not answer for at least {least:.0f} s, and its RTO is {rto:g} s")
+        elif most > rto:
+            unsure = unsure or f"{sid} did not answer for {least:.0f} s or more, and its RTO is {rto:g} s"
+    if unsure:
+        raise Inconclusive(unsure)

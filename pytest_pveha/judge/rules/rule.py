@@ -1,0 +1,82 @@
+"""What a rule for every test is, and how it registers itself."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from pytest_pveha.judge.records import TestFacts
+
+EVERYBODY: Final = "cluster"
+"""The subject of a rule that nothing has broken, as of claims about no guest."""
+
+
+@dataclass(frozen=True, slots=True)
+class Breach:
+    """A guest, or a part of the site, that breaks a rule; how often it surely did; and what was seen."""
+
+    subject: str
+    count: int
+    why: str
+
+
+class NoSubject(Exception):
+    """The test has nothing that the rule is about."""
+
+
+Check = Callable[[TestFacts], Iterator[Breach]]
+"""Yields what breaks the rule. Raises Inconclusive if the journal can't tell, and NoSubject."""
+
+Unproven = Callable[[TestFacts], Iterable[tuple[str, str]]]
+
+
+@dataclass(frozen=True, slots=True)
+class Rule:
+    """A rule that every destructive test must meet; see ``rule``. Its results are counts."""
+
+    name: str
+    check: Check
+    broken: str
+    since: int
+    watchers: tuple[str, ...]
+    rank: int
+    cause: bool
+    echo_of: str
+    unproven: Unproven
+
+
+REGISTERED: Final[list[Rule]] = []
+
+
+def rule(
+    broken: str,
+    *,
+    since: int,
+    watchers: tuple[str, ...] = (),
+    rank: int = 100,
+    cause: bool = False,
+    echo_of: str = "",
+    unproven: Unproven = lambda test: (),
+) -> Callable[[Check], Check]:
+    """Register the function as a rule. Verdicts know the rule by the function's name.
+
+    Args:
+        broken: what reports say of a subject that breaks it. ``{count}`` is the breach's.
+        since: the version of the rules for judging (``record.rules``) in which it appeared. Older runs didn't watch
+            for it, so it doesn't judge them.
+        watchers: the functions in ``observe/watchers/`` whose lines it reads. Probes, canaries and the cluster's tasks
+            are always watched.
+        rank: its place among the rules in a verdict.
+        cause: whether a breach causes other findings, so that a reason names it first.
+        echo_of: a rule whose breach also breaks this one. A reason then names only that one.
+        unproven: yields what the rule couldn't decide, with the reason. That is listed, and decides nothing.
+    """
+
+    def register(check: Check) -> Check:
+        if any(other.name == check.__name__ for other in REGISTERED):
+            raise ValueError(f"two rules have the name {check.__name__}")
+        REGISTERED.append(Rule(check.__name__, check, broken, since, watchers, rank, cause, echo_of, unproven))
+        return check
+
+    return register

@@ -1,0 +1,63 @@
+"""What a test's journal says about the site before its faults, and about whom they reached."""
+
+from __future__ import annotations
+
+from pytest_pveha.errors import Inconclusive
+from pytest_pveha.judge import guest_history as history
+from pytest_pveha.judge.intervals import changes
+from pytest_pveha.judge.records import Seen, TestFacts, mapping, strings, text
+
+
+def begin_of_faults(test: TestFacts) -> int | None:
+    """Return when the first fault was injected (mono ns) that was no short trial; None if there was none."""
+    return min((fault.before for fault in test.faults if fault.before is not None and not fault.trial), default=None)
+
+
+def claimed(test: TestFacts, *measures: str) -> set[str]:
+    """Return the subjects of the test's claims of these measures."""
+    return {text(claim.get("subject")) for claim in test.claims if text(claim.get("measure")) in measures}
+
+
+def nodes(test: TestFacts) -> list[str]:
+    """Return the site's nodes. Raises Inconclusive if the journal doesn't describe the site before the fault."""
+    if names := strings(test.scene.get("nodes")):
+        return names
+    raise Inconclusive("where the guests ran before the fault is not on record")
+
+
+def running(test: TestFacts) -> dict[str, str]:
+    """Return the guests that ran before the first fault, with their nodes."""
+    places = {sid: text(mapping(row).get("was")) for sid, row in sorted(mapping(test.scene.get("guests")).items())}
+    return {sid: was.partition("@")[2] for sid, was in places.items() if was.startswith("running@")}
+
+
+def reset(test: TestFacts) -> set[str]:
+    """Return the nodes that have a new boot id."""
+    return {node for node in nodes(test) if test.told(f"boots/{node}") or boots(test, node)}
+
+
+def boots(test: TestFacts, node: str) -> list[Seen]:
+    """Return the changes of the node's boot id."""
+    return [seen for seen in changes(test, f"boot_id/{node}") if seen.old not in (None, seen.new)]
+
+
+def reach_is_known(test: TestFacts) -> bool:
+    """Return whether each fault names the nodes and guests that it takes down. Older plans may name a switch."""
+    known = {*nodes(test), *mapping(test.scene.get("guests"))}
+    return all(known.issuperset(fault.down) for fault in test.faults)
+
+
+def bystanders(test: TestFacts) -> dict[str, str]:
+    """Return the running guests that no fault was meant to take down and no reset took down, with their nodes."""
+    if not reach_is_known(test):
+        return {}
+    rebooted = reset(test)
+    # in an even split nobody knows beforehand which half goes on
+    down = rebooted.union(
+        *(fault.down for fault in test.faults if not (fault.params.get("halves") is True and rebooted))
+    )
+    return {
+        sid: home
+        for sid, home in running(test).items()
+        if down.isdisjoint({sid, home, *map(history.node_of, history.ends(test, sid))})
+    }

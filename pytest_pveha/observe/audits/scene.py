@@ -1,0 +1,67 @@
+"""The test that audits are about. It reads each node once for all of them."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass, field
+
+from pytest_pveha.clock import SECOND
+from pytest_pveha.errors import SiteError
+from pytest_pveha.handles.node import JournalLine, Node, Processes
+from pytest_pveha.observe.journals import Journals
+from pytest_pveha.observe.news import Expected
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.state.snapshot import Snapshot
+
+
+@dataclass(frozen=True, slots=True)
+class Scene:
+    """The test that an audit is about, and the site before it."""
+
+    observer: Observer
+    found: Snapshot
+    """The site before the run, with how it is set."""
+    before: Snapshot
+    """The site before this test."""
+    victims: frozenset[str]
+    """Nodes that were meant to die."""
+    journals: Journals
+    news: tuple[Expected, ...] = ()
+    """Lines that the journals may have."""
+    _processes: dict[str, Processes] = field(default_factory=dict)
+    _lines: dict[str, list[JournalLine] | SiteError] = field(default_factory=dict)
+
+    def journal(self, node: Node) -> list[JournalLine]:
+        """Return what the node logged during the test. It is read once for all audits.
+
+        Raises:
+            SiteError: the journal can't be read, or it isn't whole.
+        """
+        if node.name not in self._lines:
+            try:
+                self._lines[node.name] = self.journals.lines(node)
+            except SiteError as error:
+                self._lines[node.name] = error
+        if isinstance(lines := self._lines[node.name], SiteError):
+            raise lines
+        return lines
+
+    def processes(self, node: Node) -> Processes:
+        """Return the node's boot id and guests' processes. They are read once for all audits."""
+        if node.name not in self._processes:
+            self._processes[node.name] = self.observer.processes(node)
+        return self._processes[node.name]
+
+    def running(self, since: float = -math.inf) -> dict[str, str]:
+        """Return the guests whose process began after that moment (epoch s), with their nodes."""
+        return {
+            sid: node.name
+            for node in self.observer.site.nodes
+            for told in [self.processes(node)]
+            for sid, age in told.ages.items()
+            if sid not in told.waiting and told.answered_at.utc / SECOND - age > since
+        }
+
+    def restarted(self) -> dict[str, str]:
+        """Return the guests whose process began during the test, with their nodes."""
+        return self.running(self.journals.since)
