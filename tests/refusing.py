@@ -140,7 +140,7 @@ def campaign(here: Place, blocks: Mapping[str, Any] | None = None, **simulator: 
     with (
         at_home(here),
         mock.patch("pytest_pveha.run.run.wait_for_backups"),
-        mock.patch("pytest_pveha.run.run.ENDS", 1.0),
+        mock.patch("pytest_pveha.run.guard.ENDS", 1.0),
     ):  # what would be over in ten minutes is refused
         run = opened(here, here.inventory(blocks, **simulator))
         process = here.site_process()
@@ -176,7 +176,7 @@ def refused(run: Run, test: str, wish: Wish, breaks: tuple[str, ...], meanwhile:
     error: PvehaError | None = None
     asked_for: list[tuple[Reach, Sequence[Reach]]] = []
     said: dict[str, str] = {}
-    asked = run.interlock
+    asked = run.guard.interlock
 
     def noting(reach: Reach, standing: Sequence[Reach]) -> SiteSurvey:
         asked_for.append((reach, standing))
@@ -186,9 +186,8 @@ def refused(run: Run, test: str, wish: Wish, breaks: tuple[str, ...], meanwhile:
     run.declare(Declared(breaks=breaks, site_reset=True))
     try:
         run.refuse_destructive()
-        with mock.patch.object(run, "interlock", noting):
-            scenario = run.run(Objectives(run.declared, ""))
-        with meanwhile(run.site):
+        scenario = run.run(Objectives(run.declared, ""))
+        with mock.patch.object(run.guard, "interlock", noting), meanwhile(run.site):
             try:
                 with wish(Faults(scenario), run.site):
                     pass
@@ -213,6 +212,6 @@ def raised_in(error: BaseException) -> str:
 
 def _against(run: Run, reach: Reach, standing: Sequence[Reach]) -> dict[str, str]:
     whole = reach.beside(standing)
-    survey = SiteSurvey(run.observer, run.terms, whole)
+    survey = SiteSurvey(run.observer, run.guard.terms, whole)
     asked = [(rule.__name__, rule(survey, whole if rule in LEFT else reach)) for rule in RULES]
     return {name: text for name, text in asked if text is not None}

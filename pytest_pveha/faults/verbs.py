@@ -33,7 +33,15 @@ class Run(Protocol):
         """All nodes except silent ones that an active fault took down."""
 
     def break_with(
-        self, make: Callable[[str], Fault], kind: str, victims: tuple[str, ...], at_most: float, **how: Any
+        self,
+        make: Callable[[str], Fault],
+        kind: str,
+        victims: tuple[str, ...],
+        at_most: float,
+        *,
+        dies: bool = ...,
+        grace: float = ...,
+        trial: Callable[[str], Fault] | None = ...,
     ) -> Broken: ...
 
     def hold_broken(self, duration: str) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import secrets
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -23,19 +23,14 @@ from pytest_pveha.errors import (
     Unrecorded,
     UnsafeTarget,
 )
-from pytest_pveha.faults.fault import Fault, Reach
 from pytest_pveha.faults.safety.dead_man import Keeping
-from pytest_pveha.faults.safety.interlock import SiteSurvey, interlock, losses
-from pytest_pveha.faults.safety.objections.manager import BUSY
-from pytest_pveha.faults.safety.objections.survey import Terms
 from pytest_pveha.handles.connect import connect
-from pytest_pveha.handles.rack_operator import call
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import Site as Inventory
 from pytest_pveha.judge.verdict import Verdict
-from pytest_pveha.observe.answer import Answer, no, yes
-from pytest_pveha.observe.condition import Condition, ask, wait_until
-from pytest_pveha.observe.ha import PASSING, all_known, nobody_moves
+from pytest_pveha.observe.answer import yes
+from pytest_pveha.observe.condition import ask, wait_until
+from pytest_pveha.observe.ha import all_known, nobody_moves
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.questions import Contact, Terminal
 from pytest_pveha.observe.state import configuration, software
@@ -60,6 +55,7 @@ from pytest_pveha.record.open_runs import OpenRuns, open_runs
 from pytest_pveha.record.operator_questions import Desk
 from pytest_pveha.run.backup_jobs import wait_for_backups
 from pytest_pveha.run.cluster_hold import ClusterHold
+from pytest_pveha.run.guard import Guard
 from pytest_pveha.run.heal_register import HealRegister
 from pytest_pveha.run.permission import Permission
 from pytest_pveha.run.run_journal import RunJournal
@@ -79,20 +75,6 @@ ARRIVES = 600.0
 TAKES_IN = 45.0
 """Seconds to wait for HA to pick up a new resource. The master needs one round for that, and another one to stop it if
 it is to be stopped (10 s each, measured). For the first resource, a master must be elected first."""
-
-PASSES = 60.0
-"""Seconds to wait before a fault for HA services that are moving or starting."""
-
-ENDS = 600.0
-"""Seconds to wait before a fault for a backup or migration to end. While another fault is active, ``PASSES``."""
-
-
-def _nobody_works(observer: Observer) -> Answer:
-    """Check that no backup, migration or similar task is running."""
-    cluster = observer.site.cluster
-    tasks = cluster.running_tasks(observer.site.clock.deadline(READ)) if cluster.proxmox else ()
-    work = [f"{task.type} {task.id} on {task.node}" for task in tasks if task.type in BUSY]
-    return no(", ".join(work)) if work else yes("none")
 
 
 class Run:
@@ -123,8 +105,6 @@ class Run:
         self.events: dict[str, Happening] = {}
         """The events of this run by id."""
         self.cast = Cast()
-        self._takes = 0.0
-        """Seconds that the present test or event takes."""
         self._over = ""
         self._stopped = ""
         self.dirty = False
@@ -189,6 +169,7 @@ class Run:
                 f"{self.declared.model.cluster.name!r}: wrong endpoint, or wrong inventory. Nothing was touched."
             )
         self._permission = Permission(self.declared, self.found)
+        self.guard = Guard(self.declared, self.observer, self._permission)
         self.versions = self._ask_versions()
         journal.open(
             {
@@ -278,55 +259,6 @@ class Run:
                 journal.test = test
         return self._gate
 
-    def interlock(self, reach: Reach, standing: Sequence[Reach]) -> SiteSurvey:
-        """Check that the site can survive this loss on top of the active faults, and return the survey.
-
-        Raises:
-            PreflightRefused: it can't, or that is unknown. Nothing was touched.
-        """
-        self._permission.allow_reach(reach)
-        quiet = Condition("no backup or migration is under way", _nobody_works)
-        with contextlib.suppress(NotMet, CantTell):  # the interlock says why
-            wait_until(quiet, PASSES if standing else ENDS, self.observer, every=5.0)
-        survey = interlock(self._survey, reach, standing)
-        if (text := losses(survey, reach)) is not None:
-            self.observer.write("note", {"text": f"expected losses: {text}"})
-            self.observer.tell("", f"expected losses: {text}")
-        return survey
-
-    def _announce(self, fault: Fault) -> None:
-        """Call the site's command before the loss of a node, once for each. If it fails, the run goes on."""
-        site = self.declared.model.site
-        if self.declared.simulated or not site.notify or not fault.reach.costs_membership:
-            return
-        for node in sorted(fault.reach.nodes):
-            about = {
-                "PVEHA_SITE": site.name,
-                "PVEHA_NODE": node,
-                "PVEHA_FAULT": fault.kind,
-                "PVEHA_EXPECTED_SECONDS": f"{self._takes or fault.takes:.0f}",
-            }
-            try:
-                call(site.notify, "the command site.notify", self.clock, key="site.notify", environment=about)
-            except SiteError as error:
-                self.observer.write("note", {"text": str(error)})
-                self.observer.tell("", str(error))
-
-    def _survey(self, reach: Reach) -> SiteSurvey:
-        """Return a survey of the site. HA services that are on their way get a minute to arrive first."""
-        survey = SiteSurvey(self.observer, self.terms, reach)
-        if survey.unsettled and PASSING.issuperset(survey.unsettled.values()):
-            with contextlib.suppress(NotMet, CantTell):  # the interlock says why
-                wait_until(nobody_moves(), PASSES, self.observer)
-            return SiteSurvey(self.observer, self.terms, reach)
-        return survey
-
-    @property
-    def terms(self) -> Terms:
-        """Facts for the interlock that only the inventory provides."""
-        device = self.declared.model.quorum_device
-        return Terms(self.declared.permitted, self.declared.never_touch, device.algorithm if device else None)
-
     @property
     def over(self) -> str:
         """Why nothing more may be broken in this run; empty while it may."""
@@ -367,7 +299,7 @@ class Run:
             raise PreflightRefused("an earlier test left the site dirty; type `pveha heal` first")
         self._permission.refuse_late(takes)
         wait_for_backups(self.observer, takes, self._permission.left, self.stop_asked)
-        self._takes = takes
+        self.guard.takes = takes
         first = self._as_before is None
         shut = [finding for finding in self.gate() if finding.answer.verdict not in ("yes", "not_there")]
         if shut:
@@ -420,9 +352,7 @@ class Run:
             objectives=objectives,
             register=self.register,
             keeping=self._keeping,
-            allow=self._permission.allow,
-            interlock=self.interlock,
-            announce=self._announce,
+            guard=self.guard,
             seed=simulator.seed if simulator else 1,
             as_before=self._as_before,
             addresses=self._addresses,

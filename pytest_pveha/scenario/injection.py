@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass
+from typing import Protocol
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import CantTell, HarmSeen, NotMet, SiteError, WrongMachine
 from pytest_pveha.faults.fault import Fault, Reach
 from pytest_pveha.faults.process import ServiceStopped
-from pytest_pveha.faults.safety.dead_man import GRACE, Keeping
+from pytest_pveha.faults.safety.dead_man import Keeping
 from pytest_pveha.faults.safety.interlock import SiteSurvey
 from pytest_pveha.faults.safety.session import Session
 from pytest_pveha.faults.verbs import TRIAL_GRACE, TRIAL_LIMIT
@@ -47,13 +49,42 @@ DATA_AGAIN = 300.0
 """Seconds in which what was written during a trial has all its copies again."""
 
 
+@dataclass(frozen=True, slots=True)
+class FaultRequest:
+    """A fault that a test asks for."""
+
+    make: Callable[[str], Fault]
+    """Returns the fault, given the tag that everything it leaves on nodes must carry."""
+    kind: str
+    victims: tuple[str, ...]
+    """The nodes, guests or storages that the consent must include."""
+    at_most: float
+    """Seconds that it may be in force."""
+    dies: bool
+    """Whether a victim may be reset. If not, an audit asks whether it was."""
+    grace: float
+    """Seconds after ``at_most`` until the nodes undo it by themselves."""
+    trial: Callable[[str], Fault] | None
+    """Returns the fault for the trial, if that is another one."""
+
+
+class Guarding(Protocol):
+    """The run's say in each fault (``run.guard``)."""
+
+    def allow(self, fault: Fault, target: str) -> None:
+        """Raise UnsafeTarget if the test may not inject the fault on that target."""
+
+    def interlock(self, reach: Reach, standing: Sequence[Reach]) -> SiteSurvey:
+        """Raise PreflightRefused if the site wouldn't survive that loss beside what is lost already."""
+
+    def announce(self, fault: Fault) -> None:
+        """Tell people which nodes the fault takes away."""
+
+
 class Injection:
     """The faults of one test.
 
     Args:
-        allow: raises UnsafeTarget if the test may not inject the fault on that target.
-        interlock: raises PreflightRefused if the site would not survive that loss beside what is lost already.
-        announce: tells people which nodes the fault takes away.
         before_heal: looks at the site when the test is done with its outermost fault, which is still in force.
     """
 
@@ -63,18 +94,14 @@ class Injection:
         watch: Watch,
         session: Session,
         keeping: Keeping,
-        allow: Callable[[Fault, str], None],
-        interlock: Callable[[Reach, Sequence[Reach]], SiteSurvey],
-        announce: Callable[[Fault], None] = lambda fault: None,
+        guard: Guarding,
         before_heal: Callable[[], None] = lambda: None,
     ) -> None:
         self._observer = observer
         self._watch = watch
         self._session = session
         self._keeping = keeping
-        self._allow = allow
-        self._interlock = interlock
-        self._announce = announce
+        self._guard = guard
         self._before_heal = before_heal
         self._count = 0
         self._ids: dict[str, int] = {}
@@ -85,42 +112,24 @@ class Injection:
         """Lines in the journals that are no harm."""
 
     @contextmanager
-    def broken(
-        self,
-        make: Callable[[str], Fault],
-        kind: str,
-        victims: tuple[str, ...],
-        at_most: float,
-        *,
-        dies: bool = True,
-        grace: float = GRACE,
-        trial: Callable[[str], Fault] | None = None,
-    ) -> Iterator[None]:
-        """While open, the fault is in force; see ``faults.safety.session``.
-
-        Args:
-            make: returns the fault, given the tag that everything it leaves on nodes must carry.
-            at_most: seconds it may be in force.
-            grace: seconds after that the nodes undo it by themselves.
-            trial: returns the fault for the trial, if that is another one.
-            dies: whether a victim may be reset. If not, an audit asks whether it was.
-        """
+    def broken(self, request: FaultRequest) -> Iterator[None]:
+        """While open, the fault is in force; see ``faults.safety.session``."""
         self._count += 1
-        name = f"{kind}-{self._count}"
-        fault = make(self._keeping.tag(name))
+        name, victims = f"{request.kind}-{self._count}", request.victims
+        fault = request.make(self._keeping.tag(name))
         for victim in victims:
-            self._allow(fault, victim)
+            self._guard.allow(fault, victim)
         observer, standing = self._observer, self._session.standing
         site = observer.site
         resets = victims if fault.may_reset and not fault.reach.act.undone_by else ()
         logs = BmcLogs(observer, (site.nodes[victim] for victim in resets))
         self.journals.mark()
-        self._announce(fault)
+        self._guard.announce(fault)
         fault.summon(observer)  # before the interlock, whose survey must be fresh when the operator pulls
-        survey = self._interlock(fault.reach, standing)
+        survey = self._guard.interlock(fault.reach, standing)
         majority = 2 * len(fault.reach.beside(standing).nodes) < len(site.nodes)
         ring = corosync.Ring.of(survey.totem, device=bool(survey.device_votes))
-        self.victims.update(victims if dies else ())
+        self.victims.update(victims if request.dies else ())
         changes = ring.settles if fault.reach.costs_membership else 0.0
         news = fault.causes().made_on(victims, majority=majority, changes=changes, ids=self._node_ids())
         self._watch.for_every_rule()
@@ -128,11 +137,12 @@ class Injection:
         with self._watch.closely(victims) as longer, self.explained.by_fault(news, may_reset=may_reset):
             try:
                 if longer:  # the survey must be fresh
-                    self._interlock(fault.reach, standing)
+                    self._guard.interlock(fault.reach, standing)
                 if fault.family in CUTS and (len(fault.reach.nodes) > 1 or fault.reach.site_wide):
-                    self._try_first(trial or make, f"{name}-trial", unattended=fault.reach.quorum.intended)
-                    self._interlock(fault.reach, self._session.standing)  # the trial took minutes
-                with self._session.injected(fault, name, at_most=at_most, grace=grace):
+                    trial = request.trial or request.make
+                    self._try_first(trial, f"{name}-trial", unattended=fault.reach.quorum.intended)
+                    self._guard.interlock(fault.reach, self._session.standing)  # the trial took minutes
+                with self._session.injected(fault, name, at_most=request.at_most, grace=request.grace):
                     self._watch.ledger.calmly(after=DIES_LATER if fault.may_reset else 0)
                     yield
                     note_fences(observer, victims)
@@ -211,8 +221,8 @@ class Injection:
                 node = left[leading]
                 left -= {node}
                 fault = ServiceStopped(leading, unit, node.units.main_pid(unit, deadline(READ)))
-                self._allow(fault, leading)
-                self._interlock(fault.reach, self._session.standing)
+                self._guard.allow(fault, leading)
+                self._guard.interlock(fault.reach, self._session.standing)
                 name = f"{ServiceStopped.kind}-{leading}"
                 stopped.enter_context(self._session.injected(fault, name, at_most=2 * TAKES_OVER, trial=True))
                 wait_until(led_by(left), TAKES_OVER, self._observer)

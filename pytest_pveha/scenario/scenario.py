@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from typing import Any, TypeVar
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import CantTell, EvidenceError, HealFailed, NotMet, NotThere, SiteError
-from pytest_pveha.faults.fault import Fault, Reach
-from pytest_pveha.faults.safety.dead_man import Keeping
-from pytest_pveha.faults.safety.interlock import SiteSurvey
+from pytest_pveha.faults.fault import Fault
+from pytest_pveha.faults.safety.dead_man import GRACE, Keeping
 from pytest_pveha.faults.safety.session import Register, Session
 from pytest_pveha.handles import corosync
 from pytest_pveha.handles.guest import Guest, Guests, Nodes
@@ -39,7 +38,7 @@ from pytest_pveha.observe.watchers.witness import Witness
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.scenario.as_before import AsBefore
 from pytest_pveha.scenario.claims import Claims
-from pytest_pveha.scenario.injection import Injection
+from pytest_pveha.scenario.injection import FaultRequest, Guarding, Injection
 from pytest_pveha.scenario.objectives import WITHOUT_QUORUM, Objective, Objectives
 from pytest_pveha.scenario.site_ceph import need_data_without
 from pytest_pveha.scenario.watch import Watch
@@ -62,9 +61,7 @@ class Scenario:
         objectives: Objectives,
         register: Register,
         keeping: Keeping,
-        allow: Callable[[Fault, str], None],
-        interlock: Callable[[Reach, Sequence[Reach]], SiteSurvey],
-        announce: Callable[[Fault], None],
+        guard: Guarding,
         seed: int,
         as_before: AsBefore | None = None,
         addresses: Addresses | None = None,
@@ -76,7 +73,6 @@ class Scenario:
             found: the site as it must be again after the test.
             before: the site now.
             objectives: what the inventory promises in this test.
-            allow, interlock, announce: see ``Injection``.
             as_before: what must hold again after the test, if it broke something.
             addresses: those of the guests before the run's first fault.
             keep_going: go on after an expectation that is not met, or can't be told.
@@ -94,9 +90,7 @@ class Scenario:
         self._left_changed = False
         self._session = Session(observer, register, keeping)
         self._watch = Watch(observer, keeping.run, before, objectives, addresses)
-        self._injection = Injection(
-            observer, self._watch, self._session, keeping, allow, interlock, announce, self._examine_guests
-        )
+        self._injection = Injection(observer, self._watch, self._session, keeping, guard, self._examine_guests)
         self._not_the_same: dict[str, Answer] = {}
         self._claims = Claims(observer, begin=self.before_claims)
         self._held = ExitStack()
@@ -249,15 +243,23 @@ class Scenario:
 
     @contextmanager
     def break_with(
-        self, make: Callable[[str], Fault], kind: str, victims: tuple[str, ...], at_most: float, **how: Any
+        self,
+        make: Callable[[str], Fault],
+        kind: str,
+        victims: tuple[str, ...],
+        at_most: float,
+        *,
+        dies: bool = True,
+        grace: float = GRACE,
+        trial: Callable[[str], Fault] | None = None,
     ) -> Iterator[None]:
-        """While open, the fault is in force; see ``Injection.broken``.
+        """While open, the fault is in force; ``FaultRequest`` explains the arguments.
 
         It ends with the test at the latest: pytest closes a fixture's ``with`` only after ``finish``.
         """
         with ExitStack() as fault:
             self._held.callback(fault.close)
-            fault.enter_context(self._injection.broken(make, kind, victims, at_most, **how))
+            fault.enter_context(self._injection.broken(FaultRequest(make, kind, victims, at_most, dies, grace, trial)))
             yield
 
     # --- ask and claim -----------------------------------------------------------------------------------------------

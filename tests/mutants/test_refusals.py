@@ -39,7 +39,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage_server import served
 from pytest_pveha.record.journal import Line, read
-from pytest_pveha.run import run as run_module
+from pytest_pveha.run import guard
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.objectives import Objectives
 from tests.mutants import test_planted_defects as defects
@@ -155,7 +155,7 @@ def moving(site: Site) -> Iterator[None]:
     typed(site, "pve1", "ha-manager", "migrate", "vm:105", "pve2")
     site.clock.sleep(15)
     with pytest.MonkeyPatch.context() as patched:
-        patched.setattr(run_module, "PASSES", 0.0)
+        patched.setattr(guard, "PASSES", 0.0)
         yield
     site.clock.sleep(60)
     typed(site, "pve1", "ha-manager", "migrate", "vm:105", "pve3")
@@ -474,7 +474,7 @@ def test_after_the_short_cut_the_site_is_asked_again() -> None:
     asked: list[Reach] = []
     with whole_run.place() as here, at_home(here):
         run = opened(here, here.inventory(many(5), guests=[]))
-        process, interlock = here.site_process(), run.interlock
+        process, interlock = here.site_process(), run.guard.interlock
 
         def backup_begins(reach: Reach, standing: Sequence[Reach]) -> SiteSurvey:
             asked.append(reach)
@@ -485,9 +485,9 @@ def test_after_the_short_cut_the_site_is_asked_again() -> None:
         try:
             run.begin("cut", "cut", 0)
             run.declare(Declared(breaks=("partition",), site_reset=True))
-            with mock.patch.object(run, "interlock", backup_begins):
-                scenario = run.run(Objectives(run.declared, ""))
+            scenario = run.run(Objectives(run.declared, ""))
             with (
+                mock.patch.object(run.guard, "interlock", backup_begins),
                 pytest.raises(PreflightRefused, match="a backup has begun"),
                 partition("pve4", "pve5")(Faults(scenario), run.site),
             ):

@@ -12,6 +12,7 @@ import pytest
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.run.first_loss import is_first_loss, refused
+from pytest_pveha.run.guard import Guard
 from pytest_pveha.run.run import Run
 
 
@@ -61,18 +62,19 @@ def test_without_a_terminal_the_run_ends() -> None:
     assert "`after_first_loss: continue`" in why
 
 
-def announcing(command: list[str] | None, *, simulated: bool = False) -> tuple[Run, list[str]]:
-    """A run on a site with that command, and what it says."""
-    run, said = Run.__new__(Run), list[str]()
+def announcing(command: list[str] | None, *, simulated: bool = False) -> tuple[Guard, list[str]]:
+    """The guard of a site with that command, and what it says."""
+    said: list[str] = []
     site = SimpleNamespace(name="prod", notify=command)
-    run.declared = cast("Any", SimpleNamespace(model=SimpleNamespace(site=site), simulated=simulated))
-    run.clock = LiveClock()
-    run.observer = cast(
-        "Any",
-        SimpleNamespace(write=lambda kind, data: said.append(data["text"]), tell=lambda waiting, saw: None),
+    inventory: Any = SimpleNamespace(model=SimpleNamespace(site=site), simulated=simulated)
+    observer: Any = SimpleNamespace(
+        site=SimpleNamespace(clock=LiveClock()),
+        write=lambda kind, data: said.append(data["text"]),
+        tell=lambda waiting, saw: None,
     )
-    run._takes = 1200.0
-    return run, said
+    guard = Guard(inventory, observer, cast("Any", None))
+    guard.takes = 1200.0
+    return guard, said
 
 
 WRITES = "import os, sys; open(sys.argv[1], 'a').write(' '.join(os.environ[f'PVEHA_{name}'] for name in sys.argv[2:]))"
@@ -82,8 +84,8 @@ WRITES = "import os, sys; open(sys.argv[1], 'a').write(' '.join(os.environ[f'PVE
 def test_the_sites_command_knows_node_fault_and_time(tmp_path: Path, simulated: bool) -> None:
     """It is called without a shell before the loss of a node, and never for a simulated one."""
     words = [sys.executable, "-c", WRITES, str(tmp_path / "$HOME"), "SITE", "NODE", "FAULT", "EXPECTED_SECONDS"]
-    run, said = announcing(words, simulated=simulated)
-    run._announce(PowerCut("pve1"))
+    guard, said = announcing(words, simulated=simulated)
+    guard.announce(PowerCut("pve1"))
     assert said == []
     written = (tmp_path / "$HOME").read_text() if (tmp_path / "$HOME").exists() else ""
     assert written == ("" if simulated else "prod pve1 power-cut 1200")
@@ -95,7 +97,7 @@ def test_the_sites_command_knows_node_fault_and_time(tmp_path: Path, simulated: 
 )
 def test_a_command_that_fails_is_reported(command: list[str], why: str) -> None:
     """The run goes on."""
-    run, said = announcing(command)
-    run._announce(PowerCut("pve1"))
+    guard, said = announcing(command)
+    guard.announce(PowerCut("pve1"))
     assert len(said) == 1
     assert f"the command site.notify {why}" in said[0]

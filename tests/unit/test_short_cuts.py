@@ -29,7 +29,7 @@ class Field:
         session: Any = SimpleNamespace(standing=standing, injected=lambda *words, **how: nullcontext())
         keeping: Any = SimpleNamespace(tag=lambda name: f"pveha-0a1b2c3d-{name}")
         nobody: Any = None
-        self.faults = Injection(observer, nobody, session, keeping, nobody, nobody)
+        self.faults = Injection(observer, nobody, session, keeping, nobody)
 
     def now(self) -> Instant:
         return Instant(self.mono, self.mono)

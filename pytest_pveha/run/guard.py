@@ -1,0 +1,107 @@
+"""What stands between a test and its faults: the consent, the interlock, and the notice to the site's people."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Sequence
+
+from pytest_pveha.errors import (
+    CantTell,
+    NotMet,
+    SiteError,
+)
+from pytest_pveha.faults.fault import Fault, Reach
+from pytest_pveha.faults.safety.interlock import SiteSurvey, interlock, losses
+from pytest_pveha.faults.safety.objections.manager import BUSY
+from pytest_pveha.faults.safety.objections.survey import Terms
+from pytest_pveha.handles.rack_operator import call
+from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.observe.answer import Answer, no, yes
+from pytest_pveha.observe.condition import Condition, wait_until
+from pytest_pveha.observe.ha import PASSING, nobody_moves
+from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.run.permission import Permission
+
+PASSES = 60.0
+"""Seconds to wait before a fault for HA services that are moving or starting."""
+
+ENDS = 600.0
+"""Seconds to wait before a fault for a backup or migration to end. While another fault is active, ``PASSES``."""
+
+
+def _nobody_works(observer: Observer) -> Answer:
+    """Check that no backup, migration or similar task is running."""
+    cluster = observer.site.cluster
+    tasks = cluster.running_tasks(observer.site.clock.deadline(READ)) if cluster.proxmox else ()
+    work = [f"{task.type} {task.id} on {task.node}" for task in tasks if task.type in BUSY]
+    return no(", ".join(work)) if work else yes("none")
+
+
+class Guard:
+    """Decides for one run whether a fault may be injected now."""
+
+    def __init__(self, inventory: Inventory, observer: Observer, permission: Permission) -> None:
+        self._inventory = inventory
+        self._observer = observer
+        self._permission = permission
+        self.takes = 0.0
+        """Seconds that the present test or event takes."""
+
+    def allow(self, fault: Fault, target: str) -> None:
+        """Raise UnsafeTarget unless the test names that fault, and the consent grants it on that target."""
+        self._permission.allow(fault, target)
+
+    def interlock(self, reach: Reach, standing: Sequence[Reach]) -> SiteSurvey:
+        """Check that the site can survive this loss on top of the active faults, and return the survey.
+
+        Raises:
+            PreflightRefused: it can't, or that is unknown. Nothing was touched.
+        """
+        self._permission.allow_reach(reach)
+        quiet = Condition("no backup or migration is under way", _nobody_works)
+        with contextlib.suppress(NotMet, CantTell):  # the interlock says why
+            wait_until(quiet, PASSES if standing else ENDS, self._observer, every=5.0)
+        survey = interlock(self._survey, reach, standing)
+        if (text := losses(survey, reach)) is not None:
+            self._observer.write("note", {"text": f"expected losses: {text}"})
+            self._observer.tell("", f"expected losses: {text}")
+        return survey
+
+    def announce(self, fault: Fault) -> None:
+        """Call the site's command before the loss of a node, once for each. If it fails, the run goes on."""
+        site = self._inventory.model.site
+        if self._inventory.simulated or not site.notify or not fault.reach.costs_membership:
+            return
+        for node in sorted(fault.reach.nodes):
+            about = {
+                "PVEHA_SITE": site.name,
+                "PVEHA_NODE": node,
+                "PVEHA_FAULT": fault.kind,
+                "PVEHA_EXPECTED_SECONDS": f"{self.takes or fault.takes:.0f}",
+            }
+            try:
+                call(
+                    site.notify,
+                    "the command site.notify",
+                    self._observer.site.clock,
+                    key="site.notify",
+                    environment=about,
+                )
+            except SiteError as error:
+                self._observer.write("note", {"text": str(error)})
+                self._observer.tell("", str(error))
+
+    def _survey(self, reach: Reach) -> SiteSurvey:
+        """Return a survey of the site. HA services that are on their way get a minute to arrive first."""
+        survey = SiteSurvey(self._observer, self.terms, reach)
+        if survey.unsettled and PASSING.issuperset(survey.unsettled.values()):
+            with contextlib.suppress(NotMet, CantTell):  # the interlock says why
+                wait_until(nobody_moves(), PASSES, self._observer)
+            return SiteSurvey(self._observer, self.terms, reach)
+        return survey
+
+    @property
+    def terms(self) -> Terms:
+        """Facts for the interlock that only the inventory provides."""
+        device = self._inventory.model.quorum_device
+        return Terms(self._inventory.permitted, self._inventory.never_touch, device.algorithm if device else None)
