@@ -465,11 +465,11 @@ ARMING, SAFETY, BROKEN = (
     "tests/crash/test_safety.py",
     "tests/mutants/test_refusals.py",
 )
-UNIT, DOOR = "tests/unit/test_fault_crash.py", "tests/mutants/test_preflights.py"
-CORD, NESTED = "tests/unit/test_fault_pulled_cords.py", "tests/crash/test_nested.py"
-SWITCH = "tests/unit/test_fault_switches.py"
-BOND = "tests/unit/test_fault_bonds.py"
-CEPH = "tests/unit/test_fault_ceph.py::test_what_could_go_wrong_is_not_begun"
+UNIT, DOOR = "tests/unit/faults/test_crash.py", "tests/mutants/test_preflights.py"
+CORD, NESTED = "tests/unit/faults/test_pulled_cords.py", "tests/crash/test_nested.py"
+SWITCH = "tests/unit/faults/test_switches.py"
+BOND = "tests/unit/faults/test_bonds.py"
+CEPH = "tests/unit/faults/test_ceph.py::test_what_could_go_wrong_is_not_begun"
 ELSEWHERE = {
     **dict.fromkeys(
         (
@@ -488,25 +488,25 @@ ELSEWHERE = {
         CEPH,
     ),
     "network.py:everybody": f"{NESTED}::test_what_lies_between_all_nodes_is_not_cut_while_one_is_silent",
-    "ceph.py: Ceph knows no ": "tests/unit/test_fault_ceph.py::test_an_osd_that_nobody_knows_is_not_broken",
-    "backup_restore.py:preflight": "tests/unit/test_fault_backup_restore.py::test_a_number_that_is_taken_is_refused",
+    "ceph.py: Ceph knows no ": "tests/unit/faults/test_ceph.py::test_an_osd_that_nobody_knows_is_not_broken",
+    "backup_restore.py:preflight": "tests/unit/faults/test_backup_restore.py::test_a_number_that_is_taken_is_refused",
     "backup_restore.py: would leave the original's volume": "tests/sim/test_restored_copies.py"
     "::test_a_backup_whose_copy_would_keep_a_volume_is_refused",
     "backup_restore.py: can't restore live": "tests/sim/test_restored_copies.py"
     "::test_a_vzdump_file_is_not_restored_live",
-    "copies.py: which says nothing about the backup": "tests/unit/test_observe_copies.py"
+    "copies.py: which says nothing about the backup": "tests/unit/observe/test_copies.py"
     "::test_a_restore_that_our_token_may_not_make_says_nothing_of_the_backup",
     "interlock.py: the interlock refuses to": f"{BROKEN}::test_a_site_that_would_not_survive_is_not_broken",
     "approval.py:approved": f"{ARMING}::test_without_a_second_signature",
     "permission.py:_refuse": f"{ARMING}::test_each_refusal_of_the_consent",
     "permission.py:_refuse_unsaid": f"{ARMING}::test_each_refusal_of_the_consent",
-    "fault.py:planned": "tests/unit/test_faults.py::test_a_fault_that_nobody_would_find_is_not_made",
-    "backup_jobs.py:_refuse": "tests/unit/test_backup_jobs.py::test_a_test_that_no_longer_fits_is_refused",
-    "permission.py:refuse_late": "tests/unit/test_run_interlock.py::test_a_test_must_end_within_the_consents_window",
-    "permission.py:allow": "tests/unit/test_run_interlock.py::test_a_storage_is_cut_no_longer_than_was_agreed",
+    "fault.py:planned": "tests/unit/faults/test_faults.py::test_a_fault_that_nobody_would_find_is_not_made",
+    "backup_jobs.py:_refuse": "tests/unit/run/test_backup_jobs.py::test_a_test_that_no_longer_fits_is_refused",
+    "permission.py:refuse_late": "tests/unit/run/test_permission.py::test_a_test_must_end_within_the_consents_window",
+    "permission.py:allow": "tests/unit/run/test_permission.py::test_a_storage_is_cut_no_longer_than_was_agreed",
     "permission.py: the test only looks, by its mark readiness": f"{ARMING}::test_each_refusal_of_the_consent",
     "permission.py: this fault takes the quorum away": f"{ARMING}::test_a_fault_about_quorum_needs_a_word_of_its_own",
-    "permission.py: this fault takes more than one node away": "tests/unit/test_run_interlock.py"
+    "permission.py: this fault takes more than one node away": "tests/unit/run/test_permission.py"
     "::test_a_fault_of_a_whole_room_needs_a_word_of_its_own",
     "run.py: the campaign has ended before": "tests/plugin/test_plugin_stops.py"
     "::test_a_request_to_stop_heals_and_ends_the_campaign",
@@ -517,13 +517,13 @@ ELSEWHERE = {
     "preview.py: wrong endpoint, or wrong": "tests/cli/test_plan.py::test_another_cluster_is_not_planned_for",
     "cluster_lease.py: this cluster is held by": f"{SAFETY}::test_one_run_a_cluster",
     "cluster_lease.py: this cluster is no longer ours": f"{SAFETY}::test_one_run_a_cluster",
-    "operator.py: gave no answer in ": "tests/unit/test_questions.py::test_no_answer_in_time_is_a_refusal",
-    "operator.py: refuses (": "tests/unit/test_questions.py::test_a_refusal_is_one",
-    "questions.py: no majority of the nodes takes down": "tests/unit/test_questions.py"
+    "operator.py: gave no answer in ": "tests/unit/observe/test_questions.py::test_no_answer_in_time_is_a_refusal",
+    "operator.py: refuses (": "tests/unit/observe/test_questions.py::test_a_refusal_is_one",
+    "questions.py: no majority of the nodes takes down": "tests/unit/observe/test_questions.py"
     "::test_what_breaks_something_is_asked_only_if_it_is_known_elsewhere",
     "heal_all.py: has this cluster for ": "tests/cli/test_lease.py::test_nobody_somebody_nobody",
-    "copies.py: which no tool takes away": "tests/unit/test_observe_copies.py::test_what_can_be_taken_away_is",
-    "copies.py: is not started, for it would not": "tests/unit/test_observe_copies.py::test_what_can_be_taken_away_is",
+    "copies.py: which no tool takes away": "tests/unit/observe/test_copies.py::test_what_can_be_taken_away_is",
+    "copies.py: is not started, for it would not": "tests/unit/observe/test_copies.py::test_what_can_be_taken_away_is",
     "lease.py: is using this site": "tests/cli/test_heal.py::test_a_site_in_use_is_left_alone",
     "dead_man.py: a copy of what must be undone": f"{SAFETY}"
     "::test_an_undo_that_cannot_be_kept_by_a_majority_refuses_the_fault",

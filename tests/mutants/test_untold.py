@@ -245,8 +245,8 @@ RULE_NAMES = {rule.__name__ for rule in RULES}
 ENOUGH = 20
 """So many characters of an objection's own words are enough to know it by."""
 ELSEWHERE = {
-    "is known to ±": "tests/unit/test_interlock.py",
-    "whether it is armed cannot be told": "tests/unit/test_interlock.py",
+    "is known to ±": "tests/unit/faults/test_interlock.py",
+    "whether it is armed cannot be told": "tests/unit/faults/test_interlock.py",
 }
 """Words that no simulated site provokes: its SSH is never slow, and its HA manager always says whether it is armed."""
 

@@ -116,9 +116,8 @@ def _imported(code: str) -> Iterator[str]:
 
 def plans() -> Iterator[dict[str, Any]]:
     """What a journal says of each kind of fault, and of whom it is a proof."""
-    from test_faults import SAMPLES
-
     from pytest_pveha.faults.fault import about, params
+    from tests.unit.faults.test_faults import SAMPLES
 
     for number, fault in enumerate(SAMPLES, start=1):
         of = json.loads(json.dumps(params(fault)))

@@ -10,7 +10,7 @@ import pytest
 from pytest_pveha.clock import SECOND
 from pytest_pveha.faults import rules
 from tests.sim.servers_kit import PlayingGate, shell, small_site, told
-from tests.unit.test_rules import deadline, fake
+from tests.unit.faults.test_rules import deadline, fake
 
 NAME = "pveha_4312a98e_partition_1"
 ADDRESS = {name: f"10.99.0.{10 + number}" for number, name in enumerate(("pve1", "pve2", "pve3", "pve4"), 1)}

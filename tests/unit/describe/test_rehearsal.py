@@ -1,0 +1,38 @@
+"""The simulated copy of a site has its names, and nothing by which the real site could be reached."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from pytest_pveha.describe.draft import Draft, by_id
+from pytest_pveha.describe.files import data_of
+from pytest_pveha.describe.rehearsal import rehearsal
+from pytest_pveha.describe.yaml_text import YamlText
+from pytest_pveha.inventory import load
+
+EXAMPLE = Path(__file__).parents[3] / "inventories" / "example-prod.yml"
+
+
+def test_a_copy_of_the_example() -> None:
+    """An inventory with every block becomes a valid simulated one without addresses and secrets."""
+    written = by_id(data_of(EXAMPLE))
+    text = YamlText(Draft(rehearsal(written, None))).inventory(["a copy"])
+    copy, site = load(Path("copy.yml"), text.encode()), load(EXAMPLE)
+    assert copy.simulated
+    assert copy.name == "example-prod-rehearsal"
+    assert list(copy.model.nodes) == list(site.model.nodes)
+    assert [(guest.id, guest.name, guest.tier) for guest in copy.model.guests] == [
+        (guest.id, guest.name, guest.tier) for guest in site.model.guests
+    ]
+    assert copy.model.objectives == site.model.objectives
+    assert copy.model.simulator is not None
+    assert (copy.model.simulator.links, copy.model.simulator.pdus) == (2, True)
+    for secret in ("192.0.2.1", "198.51.100.1", "env:", " file:", "cmd:", "/usr/local/bin", "keys/", "https:"):
+        assert secret not in text
+
+
+def test_a_long_name_stays_valid() -> None:
+    """A site's name has at most 63 characters."""
+    written = by_id(data_of(EXAMPLE))
+    written["site"]["name"] = "a" * 63
+    assert len(rehearsal(written, None)["site"]["name"]) == 63

@@ -1,0 +1,78 @@
+"""Laws and standards: what supports each requirement exists, and the page shows its results."""
+
+from __future__ import annotations
+
+from itertools import chain
+
+import report_samples as samples
+
+from pytest_pveha.cli.report import FRAMEWORKS
+from pytest_pveha.judge.requirements import REQUIREMENTS
+from pytest_pveha.report.controls import frameworks, supported
+from pytest_pveha.report.html import render
+from tests.unit.judge.test_requirements import there
+from tests.unit.report.test_html import Page
+
+CONTROLS = list(chain.from_iterable(framework.controls for framework in frameworks().values()))
+
+
+def test_every_scenario_and_question_exists() -> None:
+    """Each requirement names tests of the suites and questions of the site's owner."""
+    assert {path for control in CONTROLS for path in control.tests if not there(path)} == set()
+    assert {one for control in CONTROLS for one in control.questions} <= {each.id for each in REQUIREMENTS}
+
+
+def test_every_requirement_is_complete() -> None:
+    """It says what it asks, what supports it, what a run doesn't show, and where its text is."""
+    assert tuple(frameworks()) == FRAMEWORKS
+    for control in CONTROLS:
+        assert control.asks
+        assert control.not_covered
+        assert control.questions or control.tests or control.recorded
+    assert all(source.startswith("https://") for each in frameworks().values() for source in each.sources)
+
+
+def test_results_are_ordered_by_requirement() -> None:
+    """An owner's question brings its tests; a scenario is found by its path, and two nodes' tests are one row."""
+    test = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node"
+    combined = "suites/combined/test_during_recovery.py::test_a_guest_dies_meanwhile"
+    verdict = {
+        "tests": [
+            {"id": f"{test}[other-1]", "title": "Power loss", "verdict": "accepted"},
+            {"id": f"{test}[crm-master]", "title": "Power loss", "verdict": "accepted"},
+            {"id": f"{combined}[other-1]", "title": "A guest dies", "verdict": "rejected"},
+        ],
+        "requirements": [
+            {
+                "id": "hard-failure",
+                "question": "Survived?",
+                "verdict": "not proven",
+                "tests": [{"id": f"{test}[other-1]"}, {"id": f"{test}[crm-master]"}],
+            }
+        ],
+    }
+    (dora,) = supported(verdict, "dora", str)
+    controls = {control["id"]: control for control in dora["controls"]}
+    question, scenario = controls["2024/1774 Art. 25(2)(a)"]["results"]
+    assert (question["text"], question["badge"]) == ("Survived?", "not proven")
+    assert question["tests"] == [{"title": "Power loss", "badge": "accepted", "times": 2}]
+    assert (scenario["text"], scenario["badge"]) == ("A guest dies", "rejected")
+    assert controls["Art. 12(2)"]["results"] == []
+    assert controls["2024/1774 Art. 25(2)(a)"]["counts"] == [
+        {"badge": "not proven", "times": 1},
+        {"badge": "rejected", "times": 1},
+    ]
+
+
+def test_the_page_shows_them() -> None:
+    """By default all frameworks, folded and with the number of results; a chosen one alone, open, with each result."""
+    verdict, timelines, environment = samples.run()
+    every = render(verdict, timelines, environment)
+    assert all(framework.name in Page(every).words() for framework in frameworks().values())
+    assert '<details class="printed">' in every
+    chosen = render(verdict, timelines, {**environment, "controls": "dora"})
+    assert "Art. 12(3)" in Page(chosen).words()
+    assert "ISO 22301" not in chosen
+    assert '<tr class="result"><td colspan="3">' in chosen
+    assert 'class="result"' not in every
+    assert '<details class="printed" open>' in chosen
