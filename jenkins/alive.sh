@@ -6,4 +6,4 @@
         seconds=$((seconds + 1))
         if [ $((seconds % ${ALIVE_SECONDS:-180})) = 0 ]; then echo "(the agent is alive)"; fi
     done
-) &
+) 2>/dev/null &

@@ -440,7 +440,7 @@ def _judged(test: TestFacts, version: int) -> TestVerdict:
         findings = [finding for finding in findings if finding[0] not in ("inconclusive", "invalid")]
     nothing = all(claim.verdict == "not proven" for claim in claims)
     if nothing and not findings:  # if something kept the test from making claims, that is the reason
-        absent = [text(row.get("saw")) for row in test.expects if row.get("outcome") == NOT_THERE]
+        absent = [text(row.get("saw")) for row in test.expects if row.get("outcome") == NOT_THERE and not test.faults]
         findings.append(("not proven", _sentence(absent) or "it makes no claim, so it proves nothing"))
     verdict = min((verdict for verdict, _ in findings), key=WORST_FIRST.index, default="accepted")
     reason = _sentence([reason for word, reason in findings if word == verdict])

@@ -38,7 +38,7 @@ def beside(fault: Reach, *standing: Reach) -> Wish:
     """What a fault would take away beside others, which are said to be in force."""
 
     def wish(faults: Faults, site: Site) -> AbstractContextManager[None]:
-        faults.run._injection._interlock(fault, standing)
+        faults.run._injection._guard.interlock(fault, standing)
         return nullcontext()
 
     return wish

@@ -152,7 +152,7 @@ def test_how_a_test_ended_gives_its_verdict(outcome: str, error: str | None, ver
 
 def test_a_check_with_nothing_to_look_at_gives_the_reason() -> None:
     """A test that has no other claim is not proven because of what the check missed."""
-    entries = without(accepted_run(), "claim")
+    entries = [entry for entry in without(accepted_run(), "claim") if not entry.kind.startswith("fault.")]
     missed = {"condition": "c", "within": 0.0, "low": None, "high": None, "outcome": "not_there", "saw": "no BMC"}
     entries.insert([entry.kind for entry in entries].index("test.close"), Entry("expect", missed, TEST))
     assert the_test(judged(entries)) == ("not proven", "no BMC")

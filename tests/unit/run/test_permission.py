@@ -17,9 +17,9 @@ from pytest_pveha.faults.safety.interlock import losses
 from pytest_pveha.faults.storage import StorageCut
 from pytest_pveha.inventory import Site as Inventory
 from pytest_pveha.observe.state.snapshot import Snapshot
+from pytest_pveha.run import permission as permission_module
 from pytest_pveha.run.permission import Permission
 from pytest_pveha.run.stop_requests import WINDOW_END, StopRequests
-from pytest_pveha.scenario import permission as permission_module
 from pytest_pveha.scenario.destructive_marker import Declared
 from tests.unit.faults.test_interlock import HEALTHY
 
