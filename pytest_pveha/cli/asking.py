@@ -13,8 +13,7 @@ from pytest_pveha.handles.bmc import Bmc, PowerReading
 from pytest_pveha.handles.cluster import Membership
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
-from pytest_pveha.inventory import Site as Inventory
-from pytest_pveha.inventory import consent_refusal
+from pytest_pveha.inventory import InventoryFile, consent_refusal
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.identity import BMC, own_bmc
 from pytest_pveha.observe.observer import READ, Observer
@@ -33,7 +32,7 @@ from pytest_pveha.run.folder import declared_key
 from pytest_pveha.run.read_only import visited
 
 
-def ask_site(inventory: Inventory) -> Generator[PreflightAnswer, None, None]:
+def ask_site(inventory: InventoryFile) -> Generator[PreflightAnswer, None, None]:
     """Yield an answer for each endpoint, each rule and each readiness check.
 
     Raises:
@@ -63,7 +62,7 @@ def ask_site(inventory: Inventory) -> Generator[PreflightAnswer, None, None]:
         yield from ask_papers(inventory, date_of(site.clock), partial(declared_key, inventory))
 
 
-def _targets(inventory: Inventory) -> list[str]:
+def _targets(inventory: InventoryFile) -> list[str]:
     """Return the nodes that may be broken; all nodes if there is no consent yet."""
     consent, nodes = inventory.model.consent, list(inventory.model.nodes)
     if inventory.simulated or consent is None or not consent.destructive or "all" in consent.targets:
@@ -86,7 +85,7 @@ def _ways_in(
             yield answer_to(f"BMC of {node.name}", partial(_power, node, observer, powered[node.name]))
 
 
-def _left_unhealed(inventory: Inventory) -> PreflightAnswer:
+def _left_unhealed(inventory: InventoryFile) -> PreflightAnswer:
     left = open_runs(inventory.key, os.environ).list()
     if not left:
         return PreflightAnswer("yes", "Earlier runs", "no fault is left unhealed")
@@ -143,7 +142,7 @@ def _power(node: Node, observer: Observer, reading: PowerReading | SiteError) ->
     return yes(f"chassis power is on; {own.saw}") if own.verdict == "yes" else own
 
 
-def _names(inventory: Inventory, view: Membership) -> Iterator[PreflightAnswer]:
+def _names(inventory: InventoryFile, view: Membership) -> Iterator[PreflightAnswer]:
     """Check whether the API answers for the right cluster, and whether its owner consents."""
     declared = inventory.model.cluster.name
     if view.cluster == declared:

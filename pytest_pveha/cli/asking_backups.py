@@ -11,7 +11,7 @@ from functools import partial
 from pytest_pveha.errors import AuthRefused, ProtocolError
 from pytest_pveha.handles.backups import Backups
 from pytest_pveha.handles.guest import Guest
-from pytest_pveha.handles.pbs import AUDIT, Pbs, Snapshot, may_restore
+from pytest_pveha.handles.pbs import AUDIT, Pbs, PbsSnapshot, may_restore
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.planning.answer import PreflightAnswer, answer_to
@@ -111,7 +111,7 @@ def _plain(fingerprint: str) -> str:
 
 
 def _tiers(observer: Observer, backups: Backups, pbs: Pbs) -> Iterator[PreflightAnswer]:
-    kept: list[Snapshot] = []
+    kept: list[PbsSnapshot] = []
     owner = ""
 
     def look() -> Answer:
@@ -124,7 +124,7 @@ def _tiers(observer: Observer, backups: Backups, pbs: Pbs) -> Iterator[Preflight
     yield listed
     if listed.verdict != "yes":
         return
-    newest: dict[str, Snapshot] = {}
+    newest: dict[str, PbsSnapshot] = {}
     for snapshot in kept:
         newest.setdefault(snapshot.sid, snapshot)
     now = observer.site.clock.now().utc / 1e9
@@ -144,7 +144,7 @@ def _tiers(observer: Observer, backups: Backups, pbs: Pbs) -> Iterator[Preflight
             yield PreflightAnswer("yes", what, f"{ages}; verified", blocks=False)
 
 
-def _wrong(sid: str, snapshot: Snapshot | None, now: float, max_age: float, owner: str) -> Iterator[str]:
+def _wrong(sid: str, snapshot: PbsSnapshot | None, now: float, max_age: float, owner: str) -> Iterator[str]:
     """Yield each problem of the guest's newest backup, with its solution."""
     if snapshot is None:
         number = sid.partition(":")[2]

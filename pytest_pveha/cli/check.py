@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from pytest_pveha.cli.output import row, say
 
 if TYPE_CHECKING:
-    from pytest_pveha.inventory import Site
+    from pytest_pveha.inventory import InventoryFile
     from pytest_pveha.planning.answer import PreflightAnswer
 
 READY, NOT_READY, CANT_TELL = 0, 1, 6
@@ -93,7 +93,7 @@ def _conclude(answers: list[PreflightAnswer]) -> int:
     return READY
 
 
-def consent(site: Site) -> str:
+def consent(site: InventoryFile) -> str:
     """Return what may be broken now, as far as the inventory alone can tell."""
     from pytest_pveha.clock import LiveClock
     from pytest_pveha.inventory import consent_refusal
@@ -111,7 +111,7 @@ def consent(site: Site) -> str:
     )
 
 
-def warnings(site: Site) -> Iterator[str]:
+def warnings(site: InventoryFile) -> Iterator[str]:
     """Yield valid settings that will leave a test not proven with this version, or that apply to no test."""
     from pytest_pveha.cli.named_tests import unknown_tests
 

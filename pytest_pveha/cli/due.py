@@ -13,7 +13,7 @@ from pytest_pveha.errors import UsageError
 from pytest_pveha.whole_files import rewrite
 
 if TYPE_CHECKING:
-    from pytest_pveha.overview.site import Standing
+    from pytest_pveha.overview.site import SiteStatus
 
 NOTHING_DUE, SOMETHING_DUE, UNUSABLE = 0, 1, 4
 
@@ -39,12 +39,12 @@ def run(options: argparse.Namespace) -> int:
     """Print what is due; return the exit code."""
     from pytest_pveha.clock import LiveClock
     from pytest_pveha.overview.calendar import calendar
-    from pytest_pveha.overview.site import Declared, standing
+    from pytest_pveha.overview.site import DeclaredSite, standing
 
     now = datetime.fromisoformat(LiveClock().now().iso())
     until = now + timedelta(seconds=_seconds(options.within))
     sites, whole = load_sites(options.sites)
-    standings = [standing(options.reports, Declared.by(site)) for site in sites]
+    standings = [standing(options.reports, DeclaredSite.by(site)) for site in sites]
     for status in standings:
         for line in lines(status, until):
             say(line)
@@ -59,7 +59,7 @@ def run(options: argparse.Namespace) -> int:
     return SOMETHING_DUE if any(status.overdue(until) for status in standings) else NOTHING_DUE
 
 
-def lines(standing: Standing, until: datetime) -> list[str]:
+def lines(standing: SiteStatus, until: datetime) -> list[str]:
     """Return the site's line, and one for each reason."""
     site = f"{standing.declared.site}{' (SIMULATED)' if standing.declared.simulated else ''}"
     rows = []

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from pytest_pveha.describe.access import Access
     from pytest_pveha.describe.describe import Description
     from pytest_pveha.describe.draft import Draft
-    from pytest_pveha.describe.people import Question
+    from pytest_pveha.describe.people import InventoryQuestion
 
 TOKEN, BMC = "PVEHA_TOKEN_SECRET", "PVEHA_BMC_PASSWORD"
 """Environment variables with secrets."""
@@ -139,7 +139,7 @@ class _Site:
             raise UsageError(f"{path.parent}: there is no such folder; make it first")
         return path
 
-    def answer(self, question: Question, guess: str) -> str:
+    def answer(self, question: InventoryQuestion, guess: str) -> str:
         """Return the answer to a question; empty if the user leaves it open."""
         if question.where == ("evidence", "operator"):
             guess = getpass.getuser()

@@ -12,7 +12,7 @@ from pytest_pveha.errors import UsageError
 
 if TYPE_CHECKING:
     from pytest_pveha.describe.access import Access
-    from pytest_pveha.inventory import Site
+    from pytest_pveha.inventory import InventoryFile
 
 UNCHANGED, CHANGED, CANT_TELL = 0, 1, 6
 
@@ -57,7 +57,7 @@ def update(path: Path, options: argparse.Namespace) -> int:
     return UNCHANGED
 
 
-def access(inventory: Site, forwards: Path | None, renewed: str | None) -> Access:
+def access(inventory: InventoryFile, forwards: Path | None, renewed: str | None) -> Access:
     """Return how the inventory reaches its site.
 
     Args:

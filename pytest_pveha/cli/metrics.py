@@ -30,7 +30,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 def run(options: argparse.Namespace) -> int:
     """Write the file; return the exit code."""
     from pytest_pveha.clock import LiveClock
-    from pytest_pveha.overview.site import Declared, standing
+    from pytest_pveha.overview.site import DeclaredSite, standing
 
     try:
         from pytest_pveha.overview.metrics import write_metrics
@@ -39,7 +39,7 @@ def run(options: argparse.Namespace) -> int:
     if options.output.suffix != ".prom":
         raise UsageError(f"--output {options.output}: the collector only reads files that end in .prom")
     sites, whole = load_sites(options.sites)
-    standings = [standing(options.reports, Declared.by(site)) for site in sites]
+    standings = [standing(options.reports, DeclaredSite.by(site)) for site in sites]
     try:
         write_metrics(options.output, standings, datetime.fromisoformat(LiveClock().now().iso()))
     except OSError as error:

@@ -8,13 +8,13 @@ from difflib import get_close_matches
 from pathlib import Path
 
 from pytest_pveha.clock import LiveClock
-from pytest_pveha.inventory import Site
+from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.selection.waivers import expired, without_test
 
 _PACKAGE = Path(__file__).parents[1]
 
 
-def unknown_tests(site: Site) -> Iterator[str]:
+def unknown_tests(site: InventoryFile) -> Iterator[str]:
     """Yield a line for each scenario and active waiver that no test of the suites has, and for each expired waiver."""
     known = suite_tests()
     scenarios = [name.rpartition("::test_")[2] for name in known]

@@ -22,13 +22,13 @@ from pytest_pveha.cli.soak import exit_code
 from pytest_pveha.errors import UsageError
 
 if TYPE_CHECKING:
-    from pytest_pveha.inventory import Site
+    from pytest_pveha.inventory import InventoryFile
 
 UNUSABLE = 4
 
 
 @dataclass(frozen=True, slots=True)
-class Ended:
+class ReadinessResult:
     """How the readiness tests of a site ended."""
 
     site: str
@@ -75,7 +75,7 @@ def run(options: argparse.Namespace) -> int:
     return exit_code(codes)
 
 
-def _line(ended: Ended) -> str:
+def _line(ended: ReadinessResult) -> str:
     return f"{ended.site}: {ended.why}" + (f"  {ended.folder}" if ended.folder else "")
 
 
@@ -99,7 +99,7 @@ class _Pool:
     environment: Mapping[str, str]
     running: set[subprocess.Popen[str]] = field(default_factory=set)
 
-    def run(self, sites: list[Site]) -> Iterator[Ended]:
+    def run(self, sites: list[InventoryFile]) -> Iterator[ReadinessResult]:
         """Yield each site's result as it ends. If this is interrupted, it first ends all processes."""
         with ThreadPoolExecutor(self.jobs) as pool:
             waiting = [pool.submit(self._play, site) for site in sites]
@@ -113,7 +113,7 @@ class _Pool:
                         process.send_signal(signal.SIGTERM)
                 raise
 
-    def _play(self, site: Site) -> Ended:
+    def _play(self, site: InventoryFile) -> ReadinessResult:
         folder = self.reports / site.name
         before = set(run_folders(folder))
         process = subprocess.Popen(
@@ -130,13 +130,13 @@ class _Pool:
         self.running.discard(process)
         new = sorted(set(run_folders(folder)) - before)
         if not new:
-            return Ended(site.name, process.returncode, "", _trouble(printed), None)
+            return ReadinessResult(site.name, process.returncode, "", _trouble(printed), None)
         from pytest_pveha.report.summary import summarise
         from pytest_pveha.report.words import short
 
         verdict = json.loads((new[-1] / "verdict.json").read_bytes())
         why = short(summarise(verdict, {}).sentence)
-        return Ended(site.name, process.returncode, verdict["verdict"], why, new[-1])
+        return ReadinessResult(site.name, process.returncode, verdict["verdict"], why, new[-1])
 
 
 def _trouble(printed: str) -> str:

@@ -18,14 +18,14 @@ from pytest_pveha.cli.output import complain, say
 from pytest_pveha.errors import SiteError, UsageError
 
 if TYPE_CHECKING:
-    from pytest_pveha.inventory import Site
+    from pytest_pveha.inventory import InventoryFile
     from pytest_pveha.sim.points import Point
     from pytest_pveha.sim_client.process import Embedded
 
 DEFECTS = "defects"
 HOOKS = "hooks"
 FASTEST = 1000.0
-PATIENCE = 30.0
+STOP_TIMEOUT = 30.0
 """Seconds that a site may take to end before it is killed. It holds no data that could be lost."""
 
 
@@ -178,13 +178,13 @@ def _stop(site: Embedded) -> None:
         process = os.pidfd_open(site.pid)
         try:
             site.stop()
-            if not select.select([process], [], [], PATIENCE)[0]:
+            if not select.select([process], [], [], STOP_TIMEOUT)[0]:
                 os.kill(site.pid, signal.SIGKILL)
         finally:
             os.close(process)
 
 
-def _tell(site: Embedded, inventory: Site, speed: float) -> None:
+def _tell(site: Embedded, inventory: InventoryFile, speed: float) -> None:
     """Print addresses and credentials, ready to paste."""
     from pytest_pveha.drivers.ipmi import Ipmi
 

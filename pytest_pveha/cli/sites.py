@@ -11,7 +11,7 @@ from pytest_pveha.cli.output import complain
 from pytest_pveha.errors import InventoryError, UsageError
 
 if TYPE_CHECKING:
-    from pytest_pveha.inventory import Site
+    from pytest_pveha.inventory import InventoryFile
 
 _ENDINGS = (".yml", ".yaml")
 
@@ -24,7 +24,7 @@ def add_sites(parser: argparse.ArgumentParser, *, optional: bool = False) -> Non
     parser.add_argument("--reports", metavar="DIR", type=Path, default=Path("reports"), help="where run folders are")
 
 
-def load_sites(paths: Sequence[Path]) -> tuple[list[Site], bool]:
+def load_sites(paths: Sequence[Path]) -> tuple[list[InventoryFile], bool]:
     """Return the sites of these inventories, and whether all could be read. Print the errors of each file.
 
     Raises:
@@ -32,7 +32,7 @@ def load_sites(paths: Sequence[Path]) -> tuple[list[Site], bool]:
     """
     from pytest_pveha.inventory import load
 
-    sites: dict[str, Site] = {}
+    sites: dict[str, InventoryFile] = {}
     whole = True
     for path in _files(paths):
         try:

@@ -11,7 +11,7 @@ from pytest_pveha.cli.sites import add_sites, load_sites
 from pytest_pveha.errors import UsageError
 
 if TYPE_CHECKING:
-    from pytest_pveha.overview.site import Standing
+    from pytest_pveha.overview.site import SiteStatus
 
 UNUSABLE = 4
 
@@ -33,11 +33,11 @@ def run(options: argparse.Namespace) -> int:
     """Print a line for each site; return the exit code."""
     from pytest_pveha.clock import LiveClock
     from pytest_pveha.overview.index import known_sites, write_index
-    from pytest_pveha.overview.site import Declared, standing
+    from pytest_pveha.overview.site import DeclaredSite, standing
 
     now = datetime.fromisoformat(LiveClock().now().iso())
     sites, whole = load_sites(options.sites)
-    standings = [standing(options.reports, Declared.by(site)) for site in sites]
+    standings = [standing(options.reports, DeclaredSite.by(site)) for site in sites]
     shown = standings if options.sites else known_sites(options.reports)
     if not shown and whole:
         say(f"no run has written its results to {options.reports} yet")
@@ -54,7 +54,7 @@ def run(options: argparse.Namespace) -> int:
     return 0 if whole else UNUSABLE
 
 
-def table(standings: list[Standing], now: datetime) -> list[str]:
+def table(standings: list[SiteStatus], now: datetime) -> list[str]:
     """Return the table's lines. The last runs are signs, as in the reports: ✓ accepted, ✗ rejected."""
     from pytest_pveha.overview.index import changes, when_due
     from pytest_pveha.report.badges import badge

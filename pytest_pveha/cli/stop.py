@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from pytest_pveha.cli.output import say
 
 if TYPE_CHECKING:
-    from pytest_pveha.inventory import Site as Inventory
+    from pytest_pveha.inventory import InventoryFile
 
 ASKED, NOBODY = 0, 1
 
@@ -44,7 +44,7 @@ def run(options: argparse.Namespace) -> int:
     return _ask_elsewhere(inventory, options.why)
 
 
-def _ask_elsewhere(inventory: Inventory, why: str) -> int:
+def _ask_elsewhere(inventory: InventoryFile, why: str) -> int:
     """Leave the request on the nodes for a run of another machine."""
     from pytest_pveha.faults.safety.dead_man import ask_to_stop
     from pytest_pveha.handles.cluster_lease import lease_holder

@@ -19,7 +19,7 @@ from pytest_pveha.wire.first_contact import host_key, is_known
 from pytest_pveha.wire.pve_api import Endpoint, PveApi
 from pytest_pveha.wire.tls import Trust
 
-PATIENCE = 20.0
+SITE_TIMEOUT = 20.0
 """Seconds for an answer of the site."""
 CONTACT = 5.0
 """Seconds for a machine to identify itself."""
@@ -62,13 +62,13 @@ def first_look(access: Access, api: PveApi, clock: Clock) -> Draft:
     once the first one is: GET /nodes has the fingerprint of each node's (pve-manager, API2/Nodes.pm).
     """
     cluster, draft = Cluster(api), Draft()
-    name = cluster.membership(clock.deadline(PATIENCE)).cluster
-    addresses = cluster.addresses(clock.deadline(PATIENCE))
-    rows = some_rows(api.get("/nodes", deadline=clock.deadline(PATIENCE)).value, "GET /nodes")
+    name = cluster.membership(clock.deadline(SITE_TIMEOUT)).cluster
+    addresses = cluster.addresses(clock.deadline(SITE_TIMEOUT))
+    rows = some_rows(api.get("/nodes", deadline=clock.deadline(SITE_TIMEOUT)).value, "GET /nodes")
     shown = {row.name("node"): row.word("ssl_fingerprint", "") for row in rows}
     draft.put("site", "name", value=re.sub(r"[^a-z0-9._-]", "-", name.lower()))
     draft.put("cluster", "name", value=name)
-    numbers = cluster.node_ids(clock.deadline(PATIENCE))
+    numbers = cluster.node_ids(clock.deadline(SITE_TIMEOUT))
     endpoints, fingerprints = [], {}
     for node in sorted(addresses, key=lambda node: (numbers.get(node, 0), node)):
         place = access.forwards.to(addresses[node], API_PORT)

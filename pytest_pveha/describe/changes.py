@@ -14,7 +14,7 @@ ABSENT = None
 
 
 @dataclass(frozen=True, slots=True)
-class Change:
+class InventoryChange:
     """A key whose value on the site isn't what it was."""
 
     where: Where
@@ -30,14 +30,14 @@ class Change:
         return f"{key}: {in_line(self.before)} -> {in_line(self.now)}"
 
 
-def changes(before: Mapping[str, Any], now: Draft) -> Iterator[Change]:
+def changes(before: Mapping[str, Any], now: Draft) -> Iterator[InventoryChange]:
     """Yield what has changed on the site. Guesses aren't repeated, and what couldn't be read now is left out."""
     yield from _changes((), before, now.data, frozenset(now.guesses), frozenset(now.unread))
 
 
 def _changes(
     where: Where, before: Mapping[str, Any], now: Mapping[str, Any], guesses: frozenset[Where], unread: frozenset[Where]
-) -> Iterator[Change]:
+) -> Iterator[InventoryChange]:
     for key in dict.fromkeys([*before, *now]):
         here, old, new = (*where, key), before.get(key, ABSENT), now.get(key, ABSENT)
         if here in unread or (here in guesses and old is not ABSENT) or same(old, new):
@@ -45,7 +45,7 @@ def _changes(
         if isinstance(old, Mapping) and isinstance(new, Mapping):
             yield from _changes(here, old, new, guesses, unread)
         else:
-            yield Change(here, old, new)
+            yield InventoryChange(here, old, new)
 
 
 def same(one: Any, other: Any) -> bool:
@@ -55,13 +55,15 @@ def same(one: Any, other: Any) -> bool:
     return bool(one == other)
 
 
-def apply(found: Iterable[Change], written: Mapping[str, Any]) -> tuple[list[Change], list[Change]]:
+def apply(
+    found: Iterable[InventoryChange], written: Mapping[str, Any]
+) -> tuple[list[InventoryChange], list[InventoryChange]]:
     """Split the changes into those to apply and those that conflict with the user's own edits.
 
     A value that differs from the record was edited by hand, and is kept. A removed block isn't added again.
     """
-    wanted: list[Change] = []
-    overruled: list[Change] = []
+    wanted: list[InventoryChange] = []
+    overruled: list[InventoryChange] = []
     for change in found:
         mine = value_at(written, change.where)
         parent = value_at(written, change.where[:-1])

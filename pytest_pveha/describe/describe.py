@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from pytest_pveha.clock import LiveClock
-from pytest_pveha.describe.access import PATIENCE, Access, first_look
+from pytest_pveha.describe.access import SITE_TIMEOUT, Access, first_look
 from pytest_pveha.describe.draft import Draft, as_inventory
 from pytest_pveha.describe.guest_blocks import GOLD, guests
 from pytest_pveha.describe.network_blocks import bmcs, networks, quorum_device
@@ -73,7 +73,7 @@ def _open(site: Site, draft: Draft) -> dict[str, Node]:
         if ("nodes", node.name, "ssh") in draft.unread:
             continue
         try:
-            node.host_name(site.clock.deadline(PATIENCE))
+            node.host_name(site.clock.deadline(SITE_TIMEOUT))
         except PvehaError as error:  # also a key file that can't be used
             draft.unread["nodes", node.name, "bmc"] = str(error)
         else:

@@ -10,7 +10,7 @@ from typing import Any
 
 from ruamel.yaml import YAML
 
-from pytest_pveha.describe.changes import Change
+from pytest_pveha.describe.changes import InventoryChange
 from pytest_pveha.describe.draft import Draft
 from pytest_pveha.describe.yaml_text import YamlText, plain_text
 from pytest_pveha.errors import UsageError
@@ -85,7 +85,7 @@ def replace(path: Path, text: str) -> None:
         raise UsageError(f"{path}: cannot be written: {error.strerror}") from None
 
 
-def updated(path: Path, wanted: list[Change], now: Draft) -> str:
+def updated(path: Path, wanted: list[InventoryChange], now: Draft) -> str:
     """Return the inventory's text with these changes applied. Comments and order are kept.
 
     Raises:
@@ -114,7 +114,7 @@ def _with_comments(old: list[str], new: list[str]) -> Iterator[str]:
         yield from (line for line in old[old_from:old_to] if line.strip()[:1] in ("#", "") and line not in kept)
 
 
-def _change(document: Any, change: Change, writer: YamlText, yaml: YAML) -> None:
+def _change(document: Any, change: InventoryChange, writer: YamlText, yaml: YAML) -> None:
     *blocks, key = change.where
     if change.where[0] == "guests" and len(change.where) > 1:
         guests = document["guests"]

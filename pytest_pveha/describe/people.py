@@ -12,7 +12,7 @@ from pytest_pveha.inventory import node_digest
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
+class InventoryQuestion:
     """A question about one value of the inventory."""
 
     where: Where
@@ -23,22 +23,22 @@ class Question:
     """Whether the answer may be several names."""
 
 
-def questions(draft: Draft) -> Iterator[Question]:
+def questions(draft: Draft) -> Iterator[InventoryQuestion]:
     """Yield a question for each value that only people know. Later ones depend on the answers to earlier ones."""
     for node in draft.get("nodes"):
-        yield Question(("nodes", node, "room"), f"Room or rack of {node}", "ROOM")
-        yield Question(("nodes", node, "feed"), f"Power feeds of {node}", "[FEED, FEED]", several=True)
+        yield InventoryQuestion(("nodes", node, "room"), f"Room or rack of {node}", "ROOM")
+        yield InventoryQuestion(("nodes", node, "feed"), f"Power feeds of {node}", "[FEED, FEED]", several=True)
     feeds = dict.fromkeys(feed for node in draft.get("nodes").values() for feed in node.get("feed", ()))
     for feed in feeds:
-        yield Question(("feeds", feed, "ups"), f"UPS or supply of {feed}", "UPS")
+        yield InventoryQuestion(("feeds", feed, "ups"), f"UPS or supply of {feed}", "UPS")
     for network in draft.get("networks") or ():
         where = ("networks", network, "switch")
-        yield Question(where, f"Switches of the network {network}", "SWITCH", several=True)
-    yield Question(("evidence", "operator"), "Who runs the tests", "NAME")
-    yield Question(("evidence", "approver"), "Who accepts the result", "NAME")
+        yield InventoryQuestion(where, f"Switches of the network {network}", "SWITCH", several=True)
+    yield InventoryQuestion(("evidence", "operator"), "Who runs the tests", "NAME")
+    yield InventoryQuestion(("evidence", "approver"), "Who accepts the result", "NAME")
 
 
-def fill_in(draft: Draft, ask: Callable[[Question, str], str]) -> None:
+def fill_in(draft: Draft, ask: Callable[[InventoryQuestion, str], str]) -> None:
     """Ask each question, and mark what stays open.
 
     Args:

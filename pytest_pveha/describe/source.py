@@ -8,7 +8,7 @@ from functools import cached_property
 from typing import TypeVar
 
 from pytest_pveha.clock import Clock, Deadline
-from pytest_pveha.describe.access import PATIENCE, Access
+from pytest_pveha.describe.access import SITE_TIMEOUT, Access
 from pytest_pveha.describe.draft import Where
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.cluster import Cluster, GuestRow, Rules
@@ -36,7 +36,7 @@ class Source:
 
     def deadline(self) -> Deadline:
         """Return the deadline of a question that is asked now."""
-        return self.clock.deadline(PATIENCE)
+        return self.clock.deadline(SITE_TIMEOUT)
 
     def object(self, path: str) -> JsonObject:
         """Return the answer to a GET that is an object."""

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from pytest_pveha.errors import BadSignature
 from pytest_pveha.evidence import sshsig
-from pytest_pveha.evidence.manifest import Finding, is_plain_file
+from pytest_pveha.evidence.manifest import SealFinding, is_plain_file
 
 NAMESPACE: Final = "pveha-approval"
 SUFFIX: Final = ".approval"
@@ -19,7 +19,7 @@ PLAN: Final = "approved-plan.json"
 OWN_KEY: Final = "but it proves only that the holder of that key signed: compare the key with the approver's own"
 
 
-def check_approval(run_dir: Path, approvers: str | None) -> tuple[list[str], list[Finding]]:
+def check_approval(run_dir: Path, approvers: str | None) -> tuple[list[str], list[SealFinding]]:
     """Return the report's line on the approval that verdict.json names, or else the findings against it.
 
     Args:
@@ -29,17 +29,17 @@ def check_approval(run_dir: Path, approvers: str | None) -> tuple[list[str], lis
     plan, signature = run_dir / PLAN, run_dir / f"{PLAN}{SUFFIX}"
     if approval is None:
         leftover = [path.name for path in (plan, signature) if path.exists() or path.is_symlink()]
-        findings = [Finding("approval", name, "exists, but the run names no approval") for name in leftover]
+        findings = [SealFinding("approval", name, "exists, but the run names no approval") for name in leftover]
         if approvers is not None and not leftover:
-            findings.append(Finding("approval", "verdict.json", "names no approval, but one is expected"))
+            findings.append(SealFinding("approval", "verdict.json", "names no approval, but one is expected"))
         return [], findings
     if missing := [path.name for path in (plan, signature) if not is_plain_file(path)]:
-        return [], [Finding("approval", name, "is missing, but the run names an approval") for name in missing]
+        return [], [SealFinding("approval", name, "is missing, but the run names an approval") for name in missing]
     by, key = str(approval.get("approved_by")), str(approval.get("key"))
     raw = plan.read_bytes()
     if approval.get("plan_digest") != (digest := f"sha256:{hashlib.sha256(raw).hexdigest()}"):
         text = f"has the digest {digest}, but the approved plan has {approval.get('plan_digest')}"
-        return [], [Finding("approval", plan.name, text)]
+        return [], [SealFinding("approval", plan.name, text)]
     try:
         armored = signature.read_bytes().decode("utf-8", errors="replace")
         signing_key = sshsig.intact(raw, armored, namespace=NAMESPACE).fingerprint
@@ -50,7 +50,7 @@ def check_approval(run_dir: Path, approvers: str | None) -> tuple[list[str], lis
             if by not in names and not any(sshsig.matches(name, by) for name in names):
                 raise BadSignature(f"signed by {', '.join(names)}, but the run names {by}")
     except BadSignature as error:
-        return [], [Finding("approval", signature.name, str(error))]
+        return [], [SealFinding("approval", signature.name, str(error))]
     whose = OWN_KEY if approvers is None else "and the given approvers include this person"
     return [f"approval   plan {digest}, approved by {by} with {key}: the signature is valid, {whose}"], []
 

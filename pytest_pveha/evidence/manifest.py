@@ -56,7 +56,7 @@ Kind = Literal[
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class SealFinding:
     """One deviation of a run folder from its seal."""
 
     kind: Kind
@@ -95,25 +95,25 @@ def write_manifest(run_dir: Path) -> Path:
     return target
 
 
-def check_manifest(run_dir: Path) -> list[Finding]:
+def check_manifest(run_dir: Path) -> list[SealFinding]:
     """Return every difference between the folder and its MANIFEST.
 
     This opens no file outside the folder: a listed path that leads out of it is a finding.
     """
     manifest = run_dir / MANIFEST
     if not is_plain_file(manifest):
-        return [Finding("missing", MANIFEST, "is missing: this run was never sealed, or somebody removed the file")]
+        return [SealFinding("missing", MANIFEST, "is missing: this run was never sealed, or somebody removed the file")]
     listed, findings = _parse(manifest.read_bytes())
     files, refused = _walk(run_dir)
     findings += refused
     there = set(files)
     for path, digest in listed.items():
         if path not in there:
-            findings.append(Finding("missing", path, "is in the manifest, but is not a plain file in the folder"))
+            findings.append(SealFinding("missing", path, "is in the manifest, but is not a plain file in the folder"))
         elif _digest(run_dir / path) != digest:
-            findings.append(Finding("changed", path, "was changed after the run was sealed (its SHA-256 differs)"))
+            findings.append(SealFinding("changed", path, "was changed after the run was sealed (its SHA-256 differs)"))
     findings += [
-        Finding("extra", path, "was added after the run was sealed: it is not in the manifest")
+        SealFinding("extra", path, "was added after the run was sealed: it is not in the manifest")
         for path in files
         if path not in listed
     ]
@@ -162,23 +162,25 @@ def write_durably(path: Path, content: str | bytes) -> None:
         os.close(folder)
 
 
-def _walk(run_dir: Path) -> tuple[list[str], list[Finding]]:
+def _walk(run_dir: Path) -> tuple[list[str], list[SealFinding]]:
     """Return the paths of the folder's regular files, sorted, and a finding for everything that it must not contain."""
     files: list[str] = []
-    refused: list[Finding] = []
+    refused: list[SealFinding] = []
     for path, mode in _entries(run_dir, ""):
         if _UNPRINTABLE.search(path):
             refused.append(
-                Finding(
+                SealFinding(
                     "refused",
                     ascii(path)[1:-1],
                     "its name has a control character, a backslash or a byte that is not UTF-8",
                 )
             )
         elif stat.S_ISLNK(mode):
-            refused.append(Finding("refused", path, "is a symbolic link, but evidence must be in the folder itself"))
+            refused.append(
+                SealFinding("refused", path, "is a symbolic link, but evidence must be in the folder itself")
+            )
         elif not stat.S_ISREG(mode):
-            refused.append(Finding("refused", path, "is neither a file nor a folder"))
+            refused.append(SealFinding("refused", path, "is neither a file nor a folder"))
         elif path not in UNLISTED:
             files.append(path)
     # code point order is UTF-8 byte order: the auditor's `LC_ALL=C sort` gives the same
@@ -195,26 +197,26 @@ def _entries(folder: Path, prefix: str) -> Iterator[tuple[str, int]]:
                 yield prefix + entry.name, mode
 
 
-def _parse(raw: bytes) -> tuple[dict[str, str], list[Finding]]:
+def _parse(raw: bytes) -> tuple[dict[str, str], list[SealFinding]]:
     """Return path → digest, and a finding for each line that ``write_manifest`` wouldn't write."""
     listed: dict[str, str] = {}
-    findings: list[Finding] = []
+    findings: list[SealFinding] = []
     try:
         text = raw.decode("utf-8")
     except UnicodeDecodeError:
-        return {}, [Finding("malformed", MANIFEST, "is not UTF-8")]
+        return {}, [SealFinding("malformed", MANIFEST, "is not UTF-8")]
     if not text.endswith("\n"):
-        findings.append(Finding("malformed", MANIFEST, "is incomplete: its last line has no end"))
+        findings.append(SealFinding("malformed", MANIFEST, "is incomplete: its last line has no end"))
     # not splitlines: for sha256sum, U+2028 and similar characters end no line
     for number, line in enumerate(text.removesuffix("\n").split("\n"), start=1):
         where = f"{MANIFEST}:{number}"
         match = _LINE.fullmatch(line)
         if match is None:
-            findings.append(Finding("malformed", where, "is not '<sha256>  <path>'"))
+            findings.append(SealFinding("malformed", where, "is not '<sha256>  <path>'"))
         elif _escapes(match[2]):
-            findings.append(Finding("refused", where, f"{match[2]!r} leads out of the run folder"))
+            findings.append(SealFinding("refused", where, f"{match[2]!r} leads out of the run folder"))
         elif match[2] in UNLISTED or match[2] in listed:
-            findings.append(Finding("malformed", where, f"{match[2]!r} may not be listed here, or is listed twice"))
+            findings.append(SealFinding("malformed", where, f"{match[2]!r} may not be listed here, or is listed twice"))
         else:
             listed[match[2]] = match[1]
     return listed, findings

@@ -17,13 +17,13 @@ from typing import Final
 import requests
 
 from pytest_pveha.errors import BadSignature, EvidenceError
-from pytest_pveha.evidence.manifest import AUTHORITY, MANIFEST, TIMESTAMP, Finding, is_plain_file, write_durably
+from pytest_pveha.evidence.manifest import AUTHORITY, MANIFEST, TIMESTAMP, SealFinding, is_plain_file, write_durably
 
 MEDIA_TYPE: Final = "application/timestamp-query"
 """The request's media type: RFC 3161, section 3.4."""
 ENVIRONMENT_KEY: Final = "timestamp_authority"
 """The key of environment.json with the address of the run's authority."""
-PATIENCE: Final = 20.0
+AUTHORITY_TIMEOUT: Final = 20.0
 """Seconds for the authority's whole answer."""
 
 _LARGEST: Final = 1 << 20
@@ -118,7 +118,7 @@ def stored(run_dir: Path, authority: Path | None = None) -> Timestamp | None:
     return _verified(run_dir, reply.read_bytes(), _certificates(authority or run_dir / AUTHORITY), None)
 
 
-def check_timestamp(run_dir: Path, authority: Path | None) -> tuple[list[str], list[Finding]]:
+def check_timestamp(run_dir: Path, authority: Path | None) -> tuple[list[str], list[SealFinding]]:
     """Return the report's line on the timestamp, or else the findings against it.
 
     Args:
@@ -128,14 +128,14 @@ def check_timestamp(run_dir: Path, authority: Path | None) -> tuple[list[str], l
     try:
         found = stored(run_dir, authority)
     except BadSignature as error:
-        return [], [Finding("timestamp", TIMESTAMP, str(error))]
+        return [], [SealFinding("timestamp", TIMESTAMP, str(error))]
     except EvidenceError as error:
         if authority is not None:
-            return [], [Finding("timestamp", TIMESTAMP, f"could not be checked: {error}")]
+            return [], [SealFinding("timestamp", TIMESTAMP, f"could not be checked: {error}")]
         return [f"timestamp  NOT CHECKED: {error}"], []
     if found is None:
         if authority is not None:
-            return [], [Finding("timestamp", TIMESTAMP, "is missing, but a timestamp is expected")]
+            return [], [SealFinding("timestamp", TIMESTAMP, "is missing, but a timestamp is expected")]
         if expected_authority(run_dir) is not None:
             return [f"timestamp  none yet, though the inventory names an authority: pveha timestamp {run_dir}"], []
         return [], []
@@ -202,11 +202,13 @@ def _openssl(*words: str) -> subprocess.CompletedProcess[bytes]:
     command = ["openssl", "ts", *words]
     environment = {"PATH": os.environ.get("PATH", os.defpath), "LC_ALL": "C"}
     try:
-        return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, env=environment, timeout=PATIENCE)
+        return subprocess.run(
+            command, stdin=subprocess.DEVNULL, capture_output=True, env=environment, timeout=AUTHORITY_TIMEOUT
+        )
     except OSError as error:
         raise EvidenceError(f"openssl cannot be run ({error.strerror}): install openssl") from None
     except subprocess.TimeoutExpired:
-        raise EvidenceError(f"openssl did not end within {PATIENCE:g} s") from None
+        raise EvidenceError(f"openssl did not end within {AUTHORITY_TIMEOUT:g} s") from None
 
 
 def _complaint(errors: bytes) -> str:
@@ -235,8 +237,8 @@ def _post(url: str, asked: bytes) -> bytes:
     # requests limits only the silence between two packets
     asking = threading.Thread(target=ask, name="timestamp", daemon=True)
     asking.start()
-    asking.join(PATIENCE)
-    reply = replies[0] if replies else EvidenceError(f"{url}: no whole answer within {PATIENCE:g} s")
+    asking.join(AUTHORITY_TIMEOUT)
+    reply = replies[0] if replies else EvidenceError(f"{url}: no whole answer within {AUTHORITY_TIMEOUT:g} s")
     if isinstance(reply, EvidenceError):
         raise reply
     return reply
@@ -245,7 +247,7 @@ def _post(url: str, asked: bytes) -> bytes:
 def _answer(url: str, asked: bytes) -> bytes:
     headers = {"Content-Type": MEDIA_TYPE}
     with requests.post(
-        url, data=asked, headers=headers, timeout=PATIENCE, stream=True, allow_redirects=False
+        url, data=asked, headers=headers, timeout=AUTHORITY_TIMEOUT, stream=True, allow_redirects=False
     ) as answer:
         if answer.status_code != 200:
             raise EvidenceError(f"{url}: answered {answer.status_code} {answer.reason}, and no timestamp")

@@ -15,7 +15,7 @@ from pytest_pveha.evidence.manifest import (
     MANIFEST,
     SIGNATURE,
     SIMULATED,
-    Finding,
+    SealFinding,
     check_manifest,
     is_plain_file,
     says_simulated,
@@ -35,7 +35,7 @@ class VerifyReport:
     """
 
     ok: bool
-    findings: tuple[Finding, ...]
+    findings: tuple[SealFinding, ...]
     signer: str | None
     simulated: bool
     signed: bool
@@ -52,7 +52,7 @@ class _Seal:
     signed: bool
     signer: str | None
     line: str
-    findings: tuple[Finding, ...] = ()
+    findings: tuple[SealFinding, ...] = ()
 
 
 def verify_run(
@@ -112,11 +112,11 @@ def _printable(line: str) -> str:
     return "".join(char if char.isprintable() else ascii(char)[1:-1] for char in line)
 
 
-def _cant_tell(findings: tuple[Finding, ...]) -> bool:
+def _cant_tell(findings: tuple[SealFinding, ...]) -> bool:
     return [finding.kind for finding in findings] == ["measure"]
 
 
-def _conclusion(findings: tuple[Finding, ...], seal: _Seal, allowed_signers: Path | None) -> str:
+def _conclusion(findings: tuple[SealFinding, ...], seal: _Seal, allowed_signers: Path | None) -> str:
     if _cant_tell(findings):
         return "CAN'T TELL: the files are as sealed, but this machine can't check that the journal gives the verdict"
     if findings:
@@ -138,7 +138,7 @@ def _check_seal(run_dir: Path, given: Path | None, identity: str | None) -> _Sea
     if not is_plain_file(signature):
         if allowed_text is not None or identity is not None or own.exists() or signature.is_symlink():
             text = "is missing, but a signature is expected"
-            return _Seal(False, None, "missing", (Finding("unsigned", SIGNATURE, text),))
+            return _Seal(False, None, "missing", (SealFinding("unsigned", SIGNATURE, text),))
         return _Seal(False, None, "none: this run was not signed")
     try:
         if allowed_text is None:
@@ -147,7 +147,7 @@ def _check_seal(run_dir: Path, given: Path | None, identity: str | None) -> _Sea
             allowed_text = _read_text(own)
         signer = _verified_signer(run_dir, _read_text(signature), allowed_text, identity)
     except (OSError, UnicodeDecodeError, BadSignature) as error:
-        return _Seal(True, None, "invalid", (Finding("signature", SIGNATURE, str(error)),))
+        return _Seal(True, None, "invalid", (SealFinding("signature", SIGNATURE, str(error)),))
     return _Seal(True, signer, f"good, by {signer}; {OWN_KEY}" if given is None else f"good, by {signer}")
 
 
@@ -163,16 +163,16 @@ def _verified_signer(run_dir: Path, armored: str, allowed: str, identity: str | 
 
 def _check_verdict(
     run_dir: Path, rejudge: Callable[[Path], bytes], lacking: Callable[[Path], str]
-) -> tuple[list[str], list[Finding]]:
+) -> tuple[list[str], list[SealFinding]]:
     """Return the report's lines on the verdict, and the findings against it."""
     for name in ("journal.jsonl", "verdict.json"):
         if not is_plain_file(run_dir / name):
-            return [], [Finding("verdict", name, "is missing, so the verdict cannot be checked")]
+            return [], [SealFinding("verdict", name, "is missing, so the verdict cannot be checked")]
     try:
         again = rejudge(run_dir)
         other = other_rules(rules_of(run_dir / "journal.jsonl"))
     except Exception as error:  # a changed journal may cause any error, and that is a finding
-        return [], [Finding("verdict", "journal.jsonl", f"cannot be judged again: {error}")]
+        return [], [SealFinding("verdict", "journal.jsonl", f"cannot be judged again: {error}")]
     if again == (run_dir / "verdict.json").read_bytes():
         same = "the journal, judged again, gives verdict.json byte for byte"
         return [same, *([f"the run was {other}: both give the same verdict.json"] if other else [])], []
@@ -182,19 +182,19 @@ def _check_verdict(
             "derive the sealed one again, use the version of pytest-pveha that wrote it"
         ], []
     if missing := lacking(run_dir):
-        return [f"can't be derived here: {missing}"], [Finding("measure", "verdict.json", missing)]
-    return [], [Finding("verdict", "verdict.json", "differs from what the journal gives when judged again")]
+        return [f"can't be derived here: {missing}"], [SealFinding("measure", "verdict.json", missing)]
+    return [], [SealFinding("verdict", "verdict.json", "differs from what the journal gives when judged again")]
 
 
-def _check_simulated(run_dir: Path) -> tuple[bool, list[Finding]]:
+def _check_simulated(run_dir: Path) -> tuple[bool, list[SealFinding]]:
     marked = is_plain_file(run_dir / SIMULATED)
     try:
         said = says_simulated(run_dir)
     except EvidenceError as error:
-        return marked, [Finding("verdict", "verdict.json", str(error))]
+        return marked, [SealFinding("verdict", "verdict.json", str(error))]
     if marked != said:
         text = f"{'exists' if marked else 'is missing'}, but the run says that it was {'' if said else 'not '}simulated"
-        return True, [Finding("verdict", SIMULATED, text)]
+        return True, [SealFinding("verdict", SIMULATED, text)]
     return said, []
 
 

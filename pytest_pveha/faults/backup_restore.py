@@ -12,7 +12,7 @@ from pytest_pveha.errors import PreflightRefused, ProtocolError, SiteError
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, Reach, Restoring, Undo
 from pytest_pveha.faults.restore_allowed import not_restorable
 from pytest_pveha.faults.safety.objections.ourselves import AGENT_ASKED, AGENT_USED
-from pytest_pveha.faults.verbs import Faults, Run, verb
+from pytest_pveha.faults.verbs import Faults, FaultScenario, verb
 from pytest_pveha.handles import restored_guests
 from pytest_pveha.handles.backups import Backup, Backups, Contents
 from pytest_pveha.handles.guest import Guest
@@ -248,7 +248,7 @@ def guest_restored(
 
 
 @contextmanager
-def _restored(run: Run, guest: Guest, live: bool, at_most: float) -> Iterator[RestoredCopy]:
+def _restored(run: FaultScenario, guest: Guest, live: bool, at_most: float) -> Iterator[RestoredCopy]:
     choice = chosen(run.observer, guest)
     made: list[GuestRestored] = []
 

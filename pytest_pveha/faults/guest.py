@@ -19,7 +19,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
-from pytest_pveha.observe.ha import Refusals
+from pytest_pveha.observe.ha import HaRefusals
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.reachable import answering
 
@@ -174,7 +174,7 @@ class GuestMoved(Fault):
         row = view.manager.services.get(self.sid) if view.manager is not None else None
         if row is not None and row.state == "started":
             cluster = observer.site.cluster
-            stays = not self.alive and Refusals().of(observer, _node(observer, row.node), [self.sid])
+            stays = not self.alive and HaRefusals().of(observer, _node(observer, row.node), [self.sid])
             ask = cluster.relocate if stays else cluster.migrate
             ask(self.sid, self.home, observer.site.clock.deadline(READ))
         else:

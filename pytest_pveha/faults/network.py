@@ -14,7 +14,7 @@ from pytest_pveha.faults.crash import given_up, on_guard, reset_given_up
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, QuorumLoss, Reach, Undo
 from pytest_pveha.faults.news import ISOLATED, LINK_LOST, News
 from pytest_pveha.faults.safety.dead_man import GRACE
-from pytest_pveha.faults.verbs import TRIAL_GRACE, TRIAL_LIMIT, Broken, Faults, Run, verb
+from pytest_pveha.faults.verbs import TRIAL_GRACE, TRIAL_LIMIT, Broken, Faults, FaultScenario, verb
 from pytest_pveha.handles import corosync
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node
@@ -231,7 +231,7 @@ def blip_of_pair(faults: Faults, one: Node, other: Node, *, lasting: str) -> Non
 
 
 def _cut_pair(
-    run: Run, one: Node, other: Node, victims: Nodes, at_most: str, grace: float = GRACE, brief: float = 0.0
+    run: FaultScenario, one: Node, other: Node, victims: Nodes, at_most: str, grace: float = GRACE, brief: float = 0.0
 ) -> Broken:
     everybody(run, f"{one.name} from {other.name} alone")
     addresses = tuple(sorted(run.site.cluster.ring_addresses(run.site.clock.deadline(READ)).items()))
@@ -250,14 +250,16 @@ def _cut_pair(
     )
 
 
-def _brief_cut(run: Run, cut_off: Nodes, **how: Any) -> Broken:
+def _brief_cut(run: FaultScenario, cut_off: Nodes, **how: Any) -> Broken:
     """Cut nodes off for so short that no watchdog expires, even if only the nodes undo it."""
     ring = corosync.ring(run.site.cluster, run.site.clock.deadline(READ))
     at_most = f"{ring.undone_by - SOON:.1f} s"
     return cut_links(run, cut_off, cut_off, at_most, grace=SOON, brief=ring.undone_by, **how)
 
 
-def cut_links(run: Run, cut_off: Nodes, victims: Nodes, at_most: str, grace: float = GRACE, **how: Any) -> Broken:
+def cut_links(
+    run: FaultScenario, cut_off: Nodes, victims: Nodes, at_most: str, grace: float = GRACE, **how: Any
+) -> Broken:
     """Cut those nodes off. ``how`` are further fields of ``Partition``."""
     reached = run.reached
     rest, silent = reached - cut_off, (run.site.nodes - reached - cut_off).names
@@ -279,7 +281,7 @@ def cut_links(run: Run, cut_off: Nodes, victims: Nodes, at_most: str, grace: flo
     )
 
 
-def _deciding_device(run: Run, rest: Nodes) -> dict[str, Any]:
+def _deciding_device(run: FaultScenario, rest: Nodes) -> dict[str, Any]:
     """Return the quorum device's address and port if its votes would keep the rest, or a single node, quorate."""
     node = next(iter(run.reached))
     votes = corosync.quorum(node, run.site.clock.deadline(READ))
@@ -444,7 +446,7 @@ def qdevice_loss(faults: Faults, *, at_most: str = "10 min") -> Broken:
     )
 
 
-def everybody(run: Run, what: str) -> Nodes:
+def everybody(run: FaultScenario, what: str) -> Nodes:
     """Return all nodes, for a cut that needs rules on each. Raises PreflightRefused if an outer fault silenced one."""
     if silent := run.site.nodes - run.reached:
         raise PreflightRefused(

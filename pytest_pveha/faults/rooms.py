@@ -26,7 +26,7 @@ from pytest_pveha.faults.network import (
 )
 from pytest_pveha.faults.news import BOOTS, FENCED, ISOLATED, LINK_LOST, POWER_LOST, News
 from pytest_pveha.faults.power import BMC, LINGERING, TRIES, TWICE, PowerCut, bmc_of, note_chassis, rescuers
-from pytest_pveha.faults.verbs import TRIAL_GRACE, TRIAL_LIMIT, Broken, Faults, Run, in_force, verb
+from pytest_pveha.faults.verbs import TRIAL_GRACE, TRIAL_LIMIT, Broken, Faults, FaultScenario, in_force, verb
 from pytest_pveha.handles import corosync
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.guest import Nodes
@@ -479,7 +479,7 @@ def switch_loss(faults: Faults, switch: str, *, at_most: str = "15 min") -> Brok
     return faults.run.break_with(make, SwitchLoss.kind, nodes.names, parse_duration(at_most), dies=False)
 
 
-def filtered(run: Run, switch: str) -> Callable[[str], SwitchLoss]:
+def filtered(run: FaultScenario, switch: str) -> Callable[[str], SwitchLoss]:
     """Return what makes the ``SwitchLoss`` of that switch, given the fault's tag."""
     site, layout, deadline = run.site, run.site.layout, run.site.clock.deadline
     everybody(run, "a switch")

@@ -19,7 +19,7 @@ TRIAL_LIMIT, TRIAL_GRACE = 20.0, 5.0
 """Seconds that a trial of a cut may last, and seconds after that until the nodes undo it themselves."""
 
 
-class Run(Protocol):
+class FaultScenario(Protocol):
     """What verbs need of a ``Scenario``."""
 
     @property
@@ -51,7 +51,7 @@ class Run(Protocol):
 class Faults:
     """The fixture ``faults``. Each function with the decorator ``verb`` becomes a method."""
 
-    def __init__(self, run: Run) -> None:
+    def __init__(self, run: FaultScenario) -> None:
         self.run = run
 
     if TYPE_CHECKING:  # the stub of ``fixture`` names our own verbs; a site may add others

@@ -94,7 +94,7 @@ _LOGGED = re.compile(rf"^([0-9.]+) \S+ qm(?:\[[0-9]+\])?: <(\S+)> {_SET.pattern}
 
 
 @dataclass(frozen=True, slots=True)
-class Write:
+class ChangeRequest:
     """A request that changed something, by the API or by `qm set`."""
 
     who: str
@@ -229,7 +229,7 @@ def _blocks(lines: Iterable[str]) -> dict[str, str]:
     }
 
 
-def writes(node: Node, since: float, deadline: Deadline) -> list[Write]:
+def writes(node: Node, since: float, deadline: Deadline) -> list[ChangeRequest]:
     """Return who changed something since then, by the node's access log, its journal and the cluster's log."""
     journal = printed("journalctl", "-o", "short-unix", "--no-pager", "--since", f"@{int(since)}", "-t", "qm")
     answers = node.ask_all(deadline, *_LOGS, journal, _CLUSTER_LOG)
@@ -238,7 +238,7 @@ def writes(node: Node, since: float, deadline: Deadline) -> list[Write]:
         if request := _REQUEST.match(line):
             with suppress(ValueError):
                 at = datetime.strptime(request[2], "%d/%m/%Y:%H:%M:%S %z").timestamp()
-                found.append(Write(request[1], at, request[3]))
+                found.append(ChangeRequest(request[1], at, request[3]))
     with suppress(SiteError):
         typed = map(_LOGGED.match, answers.of(journal).split("\n"))
         found += [_set(line[2], float(line[1]), line[3], line[4]) for line in typed if line]
@@ -247,14 +247,14 @@ def writes(node: Node, since: float, deadline: Deadline) -> list[Write]:
     return [write for write in found if write.at >= since]
 
 
-def itemised(writes: Sequence[Write]) -> list[Write]:
+def itemised(writes: Sequence[ChangeRequest]) -> list[ChangeRequest]:
     """Return the writes without requests of which a log line says which settings they changed.
 
     The access log has only a request's path, which would explain any change of that guest.
     """
     named = [write for write in writes if write.items]
 
-    def is_named(request: Write) -> bool:
+    def is_named(request: ChangeRequest) -> bool:
         vm = re.fullmatch(r"/nodes/[^/]+(/qemu/[0-9]+/config)", request.path)
         return vm is not None and any(
             line.path.endswith(vm[1]) and line.who == request.who and _EARLIEST <= request.at - line.at <= _LATEST
@@ -264,7 +264,7 @@ def itemised(writes: Sequence[Write]) -> list[Write]:
     return [write for write in writes if write.items or not is_named(write)]
 
 
-def _logged(text: str) -> Iterator[Write]:
+def _logged(text: str) -> Iterator[ChangeRequest]:
     """Yield what .clusterlog says of changed VMs; nothing if it isn't as expected."""
     try:
         rows = json.loads(text)["data"]
@@ -275,6 +275,6 @@ def _logged(text: str) -> Iterator[Write]:
         return
 
 
-def _set(who: str, at: float, vmid: str, options: str) -> Write:
+def _set(who: str, at: float, vmid: str, options: str) -> ChangeRequest:
     items = frozenset(name for deleted, one in _OPTIONS.findall(options) for name in (deleted or one).split(","))
-    return Write(who, at, f"/nodes/localhost/qemu/{vmid}/config", items)
+    return ChangeRequest(who, at, f"/nodes/localhost/qemu/{vmid}/config", items)

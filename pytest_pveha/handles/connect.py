@@ -23,11 +23,11 @@ from pytest_pveha.handles.replication import Replication
 from pytest_pveha.handles.restored_guests import RestoredGuests
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storages import Storages
-from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.driver import Driver
 from pytest_pveha.inventory.hardware import Node as NodeBlock
 from pytest_pveha.inventory.hardware import Operator as OperatorBlock
-from pytest_pveha.wire.bmc_login import Refusals
+from pytest_pveha.wire.bmc_login import RefusedLogins
 from pytest_pveha.wire.pbs_api import pbs_api
 from pytest_pveha.wire.pve_api import Endpoint, PveApi, Trust
 from pytest_pveha.wire.ssh import Ssh, SshTarget
@@ -35,12 +35,12 @@ from pytest_pveha.wire.ssh import Ssh, SshTarget
 API_PORT = 8006
 
 
-def connect(inventory: Inventory, clock: Clock) -> Site:
+def connect(inventory: InventoryFile, clock: Clock) -> Site:
     """Return the site's handles, each with its client."""
     proxmox = inventory.model.cluster.proxmox
     endpoints = _endpoints(inventory) if proxmox else []
     api: PveApi = _api(inventory, endpoints, clock) if proxmox else NoApi()
-    refusals = Refusals(clock)
+    refusals = RefusedLogins(clock)
     nodes = Nodes(
         _node(inventory, name, block, clock, next((e for e in endpoints if e.name == name), None), refusals)
         for name, block in inventory.model.nodes.items()
@@ -77,7 +77,7 @@ def connect(inventory: Inventory, clock: Clock) -> Site:
     )
 
 
-def _replica_rpo(inventory: Inventory) -> dict[str, float]:
+def _replica_rpo(inventory: InventoryFile) -> dict[str, float]:
     """Return each guest's RPO, as the test of its failover to a replica claims it."""
     model = inventory.model
     if model.replication is None:
@@ -86,7 +86,7 @@ def _replica_rpo(inventory: Inventory) -> dict[str, float]:
     return {guest.id: model.objectives.tier(guest.tier, scenario).rpo for guest in model.guests}
 
 
-def layout_of(inventory: Inventory) -> Layout:
+def layout_of(inventory: InventoryFile) -> Layout:
     """Return where everything stands and what it hangs on, as the inventory says."""
     model = inventory.model
     rooms: dict[str, tuple[str, ...]] = {}
@@ -108,7 +108,7 @@ def layout_of(inventory: Inventory) -> Layout:
     )
 
 
-def _pbs(inventory: Inventory, clock: Clock) -> Pbs | None:
+def _pbs(inventory: InventoryFile, clock: Clock) -> Pbs | None:
     """Return the backup server; None if the inventory doesn't say how to reach it."""
     block = inventory.model.backup.pbs if inventory.model.backup is not None else None
     if block is None:
@@ -123,7 +123,7 @@ def _pbs(inventory: Inventory, clock: Clock) -> Pbs | None:
     return Pbs(api, block.server, block.datastore, block.namespace or "", block.fingerprint or "")
 
 
-def _endpoints(inventory: Inventory) -> list[Endpoint]:
+def _endpoints(inventory: InventoryFile) -> list[Endpoint]:
     """Return the API endpoints in their order, each named after its node; then the nodes that the list leaves out."""
     api = inventory.model.cluster.api
     if api is None:
@@ -149,7 +149,7 @@ def _endpoints(inventory: Inventory) -> list[Endpoint]:
     return endpoints
 
 
-def _api(inventory: Inventory, endpoints: list[Endpoint], clock: Clock) -> PveApi:
+def _api(inventory: InventoryFile, endpoints: list[Endpoint], clock: Clock) -> PveApi:
     api = inventory.model.cluster.api
     assert api is not None
     secret, token = api.token_secret, api.token_id
@@ -162,7 +162,12 @@ def _api(inventory: Inventory, endpoints: list[Endpoint], clock: Clock) -> PveAp
 
 
 def _node(
-    inventory: Inventory, name: str, block: NodeBlock, clock: Clock, endpoint: Endpoint | None, refusals: Refusals
+    inventory: InventoryFile,
+    name: str,
+    block: NodeBlock,
+    clock: Clock,
+    endpoint: Endpoint | None,
+    refusals: RefusedLogins,
 ) -> Node:
     ssh = _ssh(inventory, name, block, clock)
     ports = [(endpoint.host, endpoint.port)] if endpoint else []
@@ -191,7 +196,7 @@ def _operator(block: OperatorBlock) -> RackOperator:
     return RackOperator(block.who, block.contact or "", block.answer_within, block.page or ())
 
 
-def _ssh(inventory: Inventory, name: str, block: NodeBlock, clock: Clock) -> Ssh | None:
+def _ssh(inventory: InventoryFile, name: str, block: NodeBlock, clock: Clock) -> Ssh | None:
     if block.address is None:
         return None
     key: Path | None = inventory.file(block.ssh.key_file) if block.ssh.key_file else None
@@ -224,7 +229,7 @@ def _ssh(inventory: Inventory, name: str, block: NodeBlock, clock: Clock) -> Ssh
     )
 
 
-def _bmc(inventory: Inventory, block: NodeBlock, place: Place) -> Bmc | None:
+def _bmc(inventory: InventoryFile, block: NodeBlock, place: Place) -> Bmc | None:
     """Return the client of the node's BMC; None if there is none, or none yet: a simulated site isn't up."""
     if block.bmc is None or next(block.bmc.incomplete(), None) is not None:
         return None
@@ -233,12 +238,12 @@ def _bmc(inventory: Inventory, block: NodeBlock, place: Place) -> Bmc | None:
     return block.bmc.connect(place)
 
 
-def _refuse_unusable(inventory: Inventory, where: str, device: Driver) -> None:
+def _refuse_unusable(inventory: InventoryFile, where: str, device: Driver) -> None:
     if lacks := device.unusable():
         raise UsageError(f"{inventory.path}: {where}.driver: {lacks}")
 
 
-def _guests(inventory: Inventory) -> list[Guest]:
+def _guests(inventory: InventoryFile) -> list[Guest]:
     guests = []
     for guest in inventory.model.guests:
         moved: dict[str, str] = {}

@@ -42,7 +42,7 @@ ENOUGH = 20.0
 UNHARMED = 40.0
 """Seconds without quorum that no watchdog reacts to, with ten to spare."""
 
-PATIENCE = 50.0
+WATCHDOG_GIVES_UP = 50.0
 """Seconds without quorum after which a watchdog-mux may give up: 60 after its last feed, up to 10 s ago."""
 
 LATE = 2.0
@@ -113,7 +113,7 @@ class Ring:
     @property
     def undone_by(self) -> float:
         """Return the seconds after which the nodes heal a short cut by themselves, still without a reset."""
-        return PATIENCE - self.consensus - REJOIN - LATE
+        return WATCHDOG_GIVES_UP - self.consensus - REJOIN - LATE
 
     def harmless(self, seconds: float) -> bool:
         """Return whether a cut of that length is healed before a watchdog reacts."""

@@ -13,7 +13,7 @@ from pytest_pveha.wire.ssh import CommandResult
 _ROOM = re.compile(rb"([0-9]{1,18}) ([0-9]{1,9})\n")
 
 
-class Run(Protocol):
+class LineRunner(Protocol):
     """Runs a command line on the node."""
 
     def __call__(self, deadline: Deadline, line: ShellLine, input: bytes | None = None) -> CommandResult:
@@ -23,7 +23,7 @@ class Run(Protocol):
 class Disk:
     """Files of a node, over SSH. ``look`` only reads, and returns any status; ``act`` expects status 0."""
 
-    def __init__(self, name: str, look: Run, act: Run) -> None:
+    def __init__(self, name: str, look: LineRunner, act: LineRunner) -> None:
         self._name = name
         self._look = look
         self._act = act

@@ -16,7 +16,7 @@ from pytest_pveha.handles.bmc import Bmc
 from pytest_pveha.handles.pdu import Pdu
 from pytest_pveha.inventory import SecretRef, driver
 from pytest_pveha.wire import redaction
-from pytest_pveha.wire.bmc_login import Refusals
+from pytest_pveha.wire.bmc_login import RefusedLogins
 
 TELLING = 6
 """Letters from which on a word of a login's file is blanked wherever it shows: shorter ones are in any message."""
@@ -30,7 +30,7 @@ class Place:
     folder: Path
     """The inventory's folder, from which relative paths start."""
     clock: Clock
-    refusals: Refusals
+    refusals: RefusedLogins
     """The logins that BMCs of this site refused: none is tried again."""
 
     def file(self, path: Path) -> Path:

@@ -54,7 +54,7 @@ _DATES = re.compile(r"(?<!\S)\d{9,}\.\d+(?=\s)|\d{9,}\.\d{9}\s*\Z")
 
 
 @dataclass(frozen=True, slots=True)
-class Reply:
+class BmcReply:
     """The result of a question that a node asked another node's BMC."""
 
     power: str
@@ -83,7 +83,7 @@ class FencePath:
         self._clock = clock
         self._spelling = 0
 
-    def power_state(self, seconds: int) -> Reply:
+    def power_state(self, seconds: int) -> BmcReply:
         """Return what the BMC says about the power. The peer gives up after that many seconds."""
         first, *others = self._commands.status
         reply, self._spelling = self._question(first, seconds), 0
@@ -127,7 +127,7 @@ class FencePath:
             )
         return said
 
-    def _question(self, words: tuple[str, ...], seconds: int) -> Reply:
+    def _question(self, words: tuple[str, ...], seconds: int) -> BmcReply:
         now = quote("date", "+%s.%N")
         result = self._run(all_of(now, _bounded(words, seconds), now), seconds)
         out, err = result.stdout.decode(errors="replace"), result.stderr.decode(errors="replace")
@@ -143,7 +143,7 @@ class FencePath:
             trouble = f"{words[0]} is not installed there"
         else:
             trouble = _said(err) or f"{words[0]} ended with status {status} and said nothing we know"
-        return Reply(
+        return BmcReply(
             power,
             silent,
             words[0] if status == NO_SUCH_TOOL else "",

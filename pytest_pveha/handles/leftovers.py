@@ -30,7 +30,7 @@ _BOOT = printed("ipmitool", "chassis", "bootparam", "get", "5")
 
 
 @dataclass(frozen=True, slots=True)
-class Standing:
+class RulesAndUnits:
     """The firewall rules and units on a node. None means that they couldn't be read."""
 
     ours: Mapping[str, frozenset[str] | None]
@@ -41,12 +41,12 @@ class Standing:
     """iptables' policies, such as ``INPUT ACCEPT``."""
 
 
-def read(node: Node, deadline: Deadline) -> Standing:
+def read(node: Node, deadline: Deadline) -> RulesAndUnits:
     """Return the firewall rules and units that are on the node now."""
     tables, rules, running = _lines(node, deadline, _TABLES, _RULES, _UNITS)
     named = None if tables is None else [line.removeprefix("table ").strip() for line in tables]
     units = None if running is None else [line.split()[0] for line in running]
-    return Standing(
+    return RulesAndUnits(
         {kind: _ours(kind, seen) for kind, seen in ((TABLE, named), (RULE, rules), (UNIT, units))},
         None if named is None else frozenset(name for name in named if not _tagged(name)),
         None if rules is None else frozenset(rule.removeprefix("-P ") for rule in rules if rule.startswith("-P ")),

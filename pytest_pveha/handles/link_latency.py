@@ -14,7 +14,7 @@ from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote
 
-PATIENCE = 2
+PING_TIMEOUT = 2
 """Seconds that ping waits for the last answer."""
 
 _ANSWER = re.compile(r"^\d+ bytes from .*\bicmp_seq=(?P<number>\d+)\b.*\btime=(?P<time>\d+(?:\.\d+)?) ms\s*$", re.M)
@@ -44,7 +44,7 @@ class LinkLatency:
 
 def echoes(node: Node, host: str, count: int, interval: float, deadline: Deadline) -> Echoes:
     """Ping that address ``count`` times from the node. ProtocolError if ping doesn't work there."""
-    words = ("env", "LC_ALL=C", "ping", "-n", "-c", str(count), "-i", f"{interval:g}", "-W", str(PATIENCE), host)
+    words = ("env", "LC_ALL=C", "ping", "-n", "-c", str(count), "-i", f"{interval:g}", "-W", str(PING_TIMEOUT), host)
     result = node.ssh.run(quote(*words), deadline=deadline)
     output = result.stdout.decode(errors="replace")
     sent = _SENT.search(output)

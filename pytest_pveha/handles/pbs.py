@@ -25,7 +25,7 @@ _NO_FOLDER = "ENOENT"
 
 
 @dataclass(frozen=True, slots=True)
-class Snapshot:
+class PbsSnapshot:
     """A backup on the server."""
 
     sid: str
@@ -86,7 +86,7 @@ class Pbs:
         body = an_object(reply, "GET /access/permissions")
         return frozenset(body.part(path).values)
 
-    def snapshots(self, deadline: Deadline, sid: str | None = None) -> tuple[Snapshot, ...]:
+    def snapshots(self, deadline: Deadline, sid: str | None = None) -> tuple[PbsSnapshot, ...]:
         """Return the backups of that guest, or of all guests in the namespace, newest first.
 
         Without Datastore.Audit the server lists only our token's own. Backups of hosts, and manual ones with a name
@@ -116,10 +116,10 @@ def _is_number(row: JsonObject) -> bool:
     return number.isascii() and number.isdigit()
 
 
-def _snapshot(row: JsonObject) -> Snapshot:
+def _snapshot(row: JsonObject) -> PbsSnapshot:
     verification = row.part("verification")
     start = _UPID_START.fullmatch(verification.word("upid", ""))
-    return Snapshot(
+    return PbsSnapshot(
         sid=f"{row.word('backup-type')}:{row.word('backup-id')}",
         taken=row.count("backup-time"),
         owner=row.word("owner", ""),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import socket
 
-from pytest_pveha.wire.name_lookup import PATIENCE, Way, known, ways
+from pytest_pveha.wire.name_lookup import LOOKUP_TIMEOUT, Way, known, ways
 
 OURS = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENETUNREACH, errno.EADDRNOTAVAIL, errno.EACCES})
 """Errors of this machine, not of the other. They make an answer "unknown", never "bad"."""
@@ -35,7 +35,7 @@ def _preferred(addresses: list[Way]) -> Way:
     return min(addresses, key=lambda address: address[0] != socket.AF_INET)
 
 
-def learn(host: str, port: int, patience: float = PATIENCE) -> str:
+def learn(host: str, port: int, patience: float = LOOKUP_TIMEOUT) -> str:
     """Resolve the host name for later calls, within that many real seconds; return the error, or an empty text."""
     try:
         ways(host, port, patience=patience)

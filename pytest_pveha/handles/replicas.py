@@ -10,7 +10,7 @@ from typing import Any
 from pytest_pveha.clock import SECOND, Instant
 from pytest_pveha.handles.guest import Guest, Guests
 from pytest_pveha.handles.node import ClockOffset
-from pytest_pveha.handles.replication import Snapshot, Status
+from pytest_pveha.handles.replication import ReplicaSnapshot, Status
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +67,7 @@ class Replicas(Guests):
             heard = tuple(replace(job, duration=max(job.duration, took.get(job.id, 0.0))) for job in jobs)
             self.reports = {**self.reports, sid: replace(report, jobs=heard)}
 
-    def before(self, snapshots: Iterable[Snapshot], moment: int) -> tuple[Snapshot, ...]:
+    def before(self, snapshots: Iterable[ReplicaSnapshot], moment: int) -> tuple[ReplicaSnapshot, ...]:
         """Return the snapshots that may have been made before that moment (mono ns)."""
         known = {int(sid.partition(":")[2]): sid for sid in self.reports}
         return tuple(
@@ -76,7 +76,7 @@ class Replicas(Guests):
             if snapshot.vmid in known and self._bounds(known[snapshot.vmid], snapshot)[0] <= moment
         )
 
-    def _bounds(self, sid: str, snapshot: Snapshot) -> tuple[int, int]:
+    def _bounds(self, sid: str, snapshot: ReplicaSnapshot) -> tuple[int, int]:
         """Return the moments (mono ns) between which the snapshot was made.
 
         Its time is in whole seconds, rounded down, by the clock of the guest's node.
@@ -86,7 +86,9 @@ class Replicas(Guests):
         error = round(clock.error * SECOND)
         return ours - error, ours + SECOND + error
 
-    def note(self, write: Callable[[str, dict[str, Any]], object], sid: str, node: str, snapshot: Snapshot) -> None:
+    def note(
+        self, write: Callable[[str, dict[str, Any]], object], sid: str, node: str, snapshot: ReplicaSnapshot
+    ) -> None:
         """Write to the journal which copy the guest started from, and the bounds (mono ns) of its data's age."""
         low, high = self._bounds(sid, snapshot)
         what = {"what": f"replica/{sid}@{node}", "old": str(self.last_sync(sid, node)), "new": str(snapshot.epoch)}

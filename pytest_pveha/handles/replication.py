@@ -60,7 +60,7 @@ class Status:
 
 
 @dataclass(frozen=True, slots=True)
-class Snapshot:
+class ReplicaSnapshot:
     """A snapshot that replication left on a node."""
 
     volume: str
@@ -103,24 +103,24 @@ def run_soon(node: Node, job: str, deadline: Deadline) -> None:
     node.act(deadline, "pvesr", "schedule-now", job)
 
 
-def snapshots(node: Node, deadline: Deadline) -> tuple[Snapshot, ...]:
+def snapshots(node: Node, deadline: Deadline) -> tuple[ReplicaSnapshot, ...]:
     """Return all replication snapshots on that node. ProtocolError if zfs fails or is missing."""
     return parsed(node.command(deadline, "zfs", "list", "-H", "-p", "-t", "snapshot", "-o", "name,creation"))
 
 
-def parsed(text: str) -> tuple[Snapshot, ...]:
+def parsed(text: str) -> tuple[ReplicaSnapshot, ...]:
     """Return the replication snapshots in the output of ``zfs list -H -p -o name,creation``."""
     matches = (_SNAPSHOT.fullmatch(line) for line in text.split("\n"))
     return tuple(
-        Snapshot(match[1], int(match[2]), match[3], int(match[4]), int(match[5]))
+        ReplicaSnapshot(match[1], int(match[2]), match[3], int(match[4]), int(match[5]))
         for match in matches
         if match is not None
     )
 
 
-def newest(snapshots: tuple[Snapshot, ...], vmid: int) -> Mapping[str, Snapshot]:
+def newest(snapshots: tuple[ReplicaSnapshot, ...], vmid: int) -> Mapping[str, ReplicaSnapshot]:
     """Return the newest snapshot of each volume of that guest."""
-    by_volume: dict[str, Snapshot] = {}
+    by_volume: dict[str, ReplicaSnapshot] = {}
     for snapshot in snapshots:
         if snapshot.vmid == vmid and (
             snapshot.volume not in by_volume or snapshot.epoch > by_volume[snapshot.volume].epoch

@@ -10,7 +10,7 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles import storages
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.storages import Defined, Path
+from pytest_pveha.handles.storages import Defined, ServerPath
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +58,7 @@ def _behind(
     nodes: Nodes,
     defined: Mapping[str, Defined],
     servers: set[str],
-    ways: dict[str, tuple[Path, ...]],
+    ways: dict[str, tuple[ServerPath, ...]],
     deadline: Callable[[], Deadline],
 ) -> set[str]:
     """Return the other storages that hang if those servers are silent, and add the nodes' paths to them to ``ways``."""

@@ -85,7 +85,7 @@ class Found:
 
 
 @dataclass(frozen=True, slots=True)
-class Path:
+class ServerPath:
     """How a node reaches the server of a storage, and what it does if the server is silent."""
 
     server: str
@@ -158,7 +158,7 @@ def volumes(node: Node, storage: str, deadline: Deadline, content: str = "") -> 
     return frozenset(volume[1] for volume in lines if volume is not None)
 
 
-def paths(node: Node, storage: Defined, deadline: Deadline) -> tuple[Path, ...]:
+def paths(node: Node, storage: Defined, deadline: Deadline) -> tuple[ServerPath, ...]:
     """Return every path by which the node's kernel reaches that storage's server.
 
     Raises:
@@ -175,7 +175,7 @@ def paths(node: Node, storage: Defined, deadline: Deadline) -> tuple[Path, ...]:
     return sessions
 
 
-def _nfs(node: Node, storage: Defined, mounted: list[Mount]) -> Path:
+def _nfs(node: Node, storage: Defined, mounted: list[Mount]) -> ServerPath:
     nfs_mount = next(
         (mount for mount in mounted if mount.target == storage.path and mount.type in ("nfs", "nfs4")), None
     )
@@ -185,7 +185,7 @@ def _nfs(node: Node, storage: Defined, mounted: list[Mount]) -> Path:
     if not server:
         raise ProtocolError(f"node {node.name}: /proc/mounts doesn't list the server's address of {storage.path}")
     seconds, words = nfs_patience(nfs_mount)
-    return Path(server, int(port) if port and port.isdigit() else SERVED[NFS], seconds, words)
+    return ServerPath(server, int(port) if port and port.isdigit() else SERVED[NFS], seconds, words)
 
 
 def nfs_patience(mount: Mount) -> tuple[float | None, str]:
@@ -215,7 +215,7 @@ def mounts(table: str) -> list[Mount]:
     return mounted
 
 
-def _iscsi(node: Node, storage: Defined, deadline: Deadline) -> Iterator[Path]:
+def _iscsi(node: Node, storage: Defined, deadline: Deadline) -> Iterator[ServerPath]:
     line = quote("iscsiadm", "-m", "session")
     result = node.ssh.run(line, deadline=deadline)
     if result.exit_status not in (0, NO_SESSIONS):
@@ -225,7 +225,7 @@ def _iscsi(node: Node, storage: Defined, deadline: Deadline) -> Iterator[Path]:
         if target == storage.target:
             where = f"/sys/class/iscsi_session/session{number}/recovery_tmo"
             seconds, words = iscsi_patience(node.command(deadline, "cat", where).strip(), where)
-            yield Path(server, port, seconds, words)
+            yield ServerPath(server, port, seconds, words)
 
 
 def sessions(text: str) -> list[tuple[int, str, int, str]]:

@@ -6,7 +6,7 @@ import re
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles.disk import Disk, Run
+from pytest_pveha.handles.disk import Disk, LineRunner
 from pytest_pveha.handles.shell import ShellLine, all_of, each_of, quote, whatever_comes
 from pytest_pveha.handles.shell_reading import Reading
 from pytest_pveha.wire.ssh import CommandResult
@@ -71,7 +71,7 @@ class Units:
     ``look`` runs commands that only read and ``ask`` runs any; both return any status. ``act`` expects status 0.
     """
 
-    def __init__(self, name: str, look: Run, ask: Run, act: Run, disk: Disk) -> None:
+    def __init__(self, name: str, look: LineRunner, ask: LineRunner, act: LineRunner, disk: Disk) -> None:
         self._name = name
         self._look = look
         self._ask = ask

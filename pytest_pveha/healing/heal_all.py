@@ -15,7 +15,7 @@ from urllib.parse import quote
 from pytest_pveha.clock import Clock, LiveClock
 from pytest_pveha.errors import EvidenceError, HealFailed, PvehaError, SiteBusy, SiteError
 from pytest_pveha.extensions import load_usable
-from pytest_pveha.faults.safety.dead_man import STORE, Keeping, Kept, remembered
+from pytest_pveha.faults.safety.dead_man import STORE, DeadMen, Kept, remembered
 from pytest_pveha.handles.canary import sweep
 from pytest_pveha.handles.cluster_lease import (
     HALF_MADE,
@@ -29,8 +29,7 @@ from pytest_pveha.handles.cluster_lease import (
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.site import Site
 from pytest_pveha.healing.heal_run import heal, run_id
-from pytest_pveha.inventory import Site as Inventory
-from pytest_pveha.inventory import load
+from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.record.healer import take
 from pytest_pveha.record.journal import Journal, read
 from pytest_pveha.record.lease import Lease
@@ -106,7 +105,7 @@ def _adopt(site: str, runs: OpenRuns) -> None:
 
 
 def _heal(
-    declared: Inventory,
+    declared: InventoryFile,
     site: Site,
     runs: OpenRuns,
     left: list[Path],
@@ -132,7 +131,7 @@ def _heal(
                     f"then remove that folder on every node"
                 )
             if not kept.plans and "found" not in kept.about:  # broke nothing: holds a request to stop, for example
-                Keeping(site, kept.run).clear()
+                DeadMen(site, kept.run).clear()
                 tell(f"the nodes remember run {kept.run}, which broke nothing: what it left is removed")
                 litter += 1
                 continue
@@ -186,7 +185,7 @@ def _release(site: Site, ended: set[str], tell: Tell, *, others: bool) -> bool:
 
 
 def _heal_run(
-    declared: Inventory, site: Site, runs: OpenRuns, path: Path, *, by: str, tell: Tell, accept: bool
+    declared: InventoryFile, site: Site, runs: OpenRuns, path: Path, *, by: str, tell: Tell, accept: bool
 ) -> None:
     """Heal that run, and report it. Raises HealFailed or EvidenceError if that fails."""
     if not (path / "journal.jsonl").exists():
@@ -275,7 +274,7 @@ def _age(pid: int) -> float:
         return float("inf")
 
 
-def _rebuilt(declared: Inventory, site: Site, kept: Kept, by: str) -> Path:
+def _rebuilt(declared: InventoryFile, site: Site, kept: Kept, by: str) -> Path:
     """Create a run folder from the nodes' copies, with enough of a journal to heal from."""
     folder = state_home(os.environ) / "elsewhere" / quote(declared.name, safe="").replace(".", "%2E") / kept.run
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)

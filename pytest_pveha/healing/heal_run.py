@@ -10,7 +10,7 @@ from typing import Any
 from pytest_pveha.errors import EvidenceError, HealFailed, Interrupted, PvehaError, SiteError
 from pytest_pveha.faults.catalogue import FAULTS, from_plan
 from pytest_pveha.faults.fault import Danger
-from pytest_pveha.faults.safety.dead_man import Keeping
+from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.faults.safety.session import heal as heal_fault
 from pytest_pveha.faults.safety.session import tell_fired
 from pytest_pveha.handles.site import Site
@@ -50,18 +50,18 @@ def heal(
     with _record(path, site, by) as record:
         lines = read(path, tolerant_tail=True)
         test = next((fault.test for fault in reversed(open_faults(lines)) if fault.test), None)
-        keeping = Keeping(site, run_id(run_dir, lines))
+        dead_men = DeadMen(site, run_id(run_dir, lines))
         observer = Observer(
             site,
             lambda kind, data: record(kind, data, test),
             _once(tell),
-            contact=Contact(Desk(keeping.run), keep=keeping.asked),
+            contact=Contact(Desk(dead_men.run), keep=dead_men.asked),
             requested=_requested(lines),
         )
         whole = False
         try:
             with observer.undeterred():
-                _heal_all(observer, keeping, run_dir, lines, within=within, tell=tell, accept=accept)
+                _heal_all(observer, dead_men, run_dir, lines, within=within, tell=tell, accept=accept)
                 whole = True
         except EvidenceError as error:
             if not whole:
@@ -92,7 +92,7 @@ def _record(path: Path, site: Site, by: str) -> Iterator[Callable[[str, dict[str
 
 def _heal_all(
     observer: Observer,
-    keeping: Keeping,
+    dead_men: DeadMen,
     run_dir: Path,
     lines: list[Line],
     *,
@@ -106,7 +106,7 @@ def _heal_all(
     for fault in by_danger(open_faults(lines)):
         tell(f"healing {fault.fault} ({fault.type} of {fault.params}), which was {fault.state}")
         try:
-            heal_fault(from_plan(fault.type, fault.params, fault.package), fault.fault, observer, keeping)
+            heal_fault(from_plan(fault.type, fault.params, fault.package), fault.fault, observer, dead_men)
         except Interrupted:
             raise
         except Exception as error:  # the other faults are as urgent, whatever went wrong
@@ -123,7 +123,7 @@ def _heal_all(
             tell(f"accepted: {row}")
             observer.write("note", {"text": f"accepted by `pveha heal --accept`: {row}"})
     heal_site(observer, before, within)
-    for name, fired in keeping.clear().items():
+    for name, fired in dead_men.clear().items():
         tell_fired(observer.write, name, fired)
     observer.questions.clear()
     observer.write("note", {"text": "the site is as it was found again"})

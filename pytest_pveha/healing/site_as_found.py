@@ -37,7 +37,7 @@ from pytest_pveha.observe.state.snapshot import (
     differences,
     lost_storages,
     outline,
-    patiently,
+    take_with_retries,
     with_settings,
 )
 from pytest_pveha.observe.storages import at_hand
@@ -154,7 +154,7 @@ def accepted(observer: Observer, found: Snapshot, within: float) -> tuple[Snapsh
             for condition in (all_online(observer.site.nodes), nobody_moves()):
                 with suppress(NotThere):
                     wait_until(condition, within, observer)
-            now = with_settings(observer, patiently(observer))
+            now = with_settings(observer, take_with_retries(observer))
         except (NotMet, CantTell, SiteError) as error:
             raise HealFailed(f"the site is DIRTY, and cannot be accepted as it is: {error}") from error
     ours = {name: text for name, text in now.settings.items() if name not in ours_in(now.settings)}

@@ -13,7 +13,7 @@ from pytest_pveha.hooks.interruptions import Interruptions
 from pytest_pveha.hooks.outcomes import Outcomes
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.selected_tests import SelectedTests
-from pytest_pveha.hooks.session import Session
+from pytest_pveha.hooks.session import RunSession
 from pytest_pveha.hooks.terminal_prompt import Prompt
 from pytest_pveha.hooks.unsafe_plugins import refuse_unsafe_plugins
 from pytest_pveha.inventory import load
@@ -53,7 +53,7 @@ def activate(config: pytest.Config, path: Path | None) -> None:
         "pveha-progress": progress,
         "pveha-selection": selected,
         "pveha-outcomes": outcomes,
-        "pveha-hooks": Session(config, inventory, progress, selected, interruptions, outcomes, prompt),
+        "pveha-hooks": RunSession(config, inventory, progress, selected, interruptions, outcomes, prompt),
         "pveha-interruptions": interruptions,
     }
     for name, plugin in plugins.items():

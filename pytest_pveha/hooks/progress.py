@@ -230,7 +230,7 @@ class Progress:
         return (report.outcome if report.when == "call" or report.skipped else ""), "", ""
 
 
-class Broken:
+class ActiveFaults:
     """What is broken now, by the journal's lines."""
 
     def __init__(self) -> None:

@@ -14,8 +14,7 @@ from pytest_pveha.clock import LiveClock
 from pytest_pveha.history import History, history, plain
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.unsafe_plugins import ONE_BY_ONE
-from pytest_pveha.inventory import Site as Inventory
-from pytest_pveha.inventory import parse_duration
+from pytest_pveha.inventory import InventoryFile, parse_duration
 from pytest_pveha.judge.requirements import COVERED
 from pytest_pveha.planning.preview import only_plans, seconds_of, to_prove, unconsented
 from pytest_pveha.report.words import ONLY_LOOKS, TOO_LONG, length
@@ -49,7 +48,7 @@ def suite_tests(items: list[pytest.Item]) -> list[SuiteTest]:
 class SelectedTests:
     """Parametrises and selects the suite tests. Collecting tests contacts no node."""
 
-    def __init__(self, config: pytest.Config, inventory: Inventory | None, progress: Progress) -> None:
+    def __init__(self, config: pytest.Config, inventory: InventoryFile | None, progress: Progress) -> None:
         self._config = config
         self._inventory = inventory
         self._progress = progress
@@ -211,7 +210,7 @@ class SelectedTests:
         self._progress.clear()
         return earlier
 
-    def _draw(self, items: list[pytest.Item], campaign: Draw, inventory: Inventory) -> None:
+    def _draw(self, items: list[pytest.Item], campaign: Draw, inventory: InventoryFile) -> None:
         """Replace the destructive tests by those that the campaign draws from them."""
         breaking = [test for test in suite_tests(items) if test.declared is not None]
         self._not_drawn = {test.id: reason for test in breaking if (reason := unconsented(test, inventory)) is not None}
@@ -301,7 +300,7 @@ class SelectedTests:
             draw=None if self.campaign is None else self.campaign.to_json(steps),
         )
 
-    def _refuse_waivers(self, session: pytest.Session, inventory: Inventory, known: Set[str]) -> None:
+    def _refuse_waivers(self, session: pytest.Session, inventory: InventoryFile, known: Set[str]) -> None:
         """Refuse active waivers that name no test: the test that they were meant for would break the site.
 
         Args:

@@ -16,16 +16,16 @@ from pytest_pveha.hooks.closed_output import NO_ROOM, ends_with_ssh
 from pytest_pveha.hooks.conclusion import FAILED
 from pytest_pveha.hooks.interruptions import Interruptions
 from pytest_pveha.hooks.outcomes import Outcomes
-from pytest_pveha.hooks.progress import Broken, Progress
+from pytest_pveha.hooks.progress import ActiveFaults, Progress
 from pytest_pveha.hooks.selected_tests import SelectedTests, suite_tests
 from pytest_pveha.hooks.terminal_prompt import Prompt
-from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.verdict import Verdict
 from pytest_pveha.overview.index import list_site
 from pytest_pveha.planning.preview import Estimate, Preview, estimate, only_plans, with_ceph
 from pytest_pveha.report.words import clean, short
 from pytest_pveha.run.current import OPEN_RUN
-from pytest_pveha.run.folder import Papers
+from pytest_pveha.run.folder import RunFolder
 from pytest_pveha.run.plan import found_scene
 from pytest_pveha.run.run import Run
 from pytest_pveha.selection.suite_test import SuiteTest
@@ -36,13 +36,13 @@ KEPT = (pytest.ExitCode.INTERRUPTED, pytest.ExitCode.INTERNAL_ERROR, pytest.Exit
 """pytest's exit codes that a verdict does not replace, unless the site is dirty."""
 
 
-class Session:
+class RunSession:
     """Opens the run, and closes it."""
 
     def __init__(
         self,
         config: pytest.Config,
-        inventory: Inventory | None,
+        inventory: InventoryFile | None,
         progress: Progress,
         selected: SelectedTests,
         interruptions: Interruptions,
@@ -57,13 +57,13 @@ class Session:
         self._outcomes = outcomes
         self._prompt = prompt
         self._estimate = Estimate()
-        self._broken = Broken()
+        self._broken = ActiveFaults()
         self._plan_refused = False
         self._exit_reason = "finished"
         self._verdict: Verdict | None = None
-        self._papers: Papers | None = None
+        self._run_folder: RunFolder | None = None
         if inventory is not None and not config.option.collectonly:
-            self._papers = Papers(config, inventory)
+            self._run_folder = RunFolder(config, inventory)
 
     @property
     def _run(self) -> Run | None:
@@ -94,9 +94,9 @@ class Session:
         to_judge = bool(tests) or self._selected.lacks_redundancy
         if not to_judge and not not_collected and not option.collectonly:
             self._selected.explain_empty(self._progress)
-        if to_judge and not not_collected and self._inventory is not None and self._papers is not None:
+        if to_judge and not not_collected and self._inventory is not None and self._run_folder is not None:
             self._selected.refuse_unasked(tests)
-            self._open(session, tests, self._inventory, self._papers)
+            self._open(session, tests, self._inventory, self._run_folder)
         return (yield)
 
     def _tell_plan(self, session: pytest.Session, tests: list[SuiteTest], preview: Preview) -> None:
@@ -106,17 +106,19 @@ class Session:
             self._progress.line(clean(line))
         self._plan_refused = not granted
 
-    def _open(self, session: pytest.Session, tests: list[SuiteTest], inventory: Inventory, papers: Papers) -> None:
+    def _open(
+        self, session: pytest.Session, tests: list[SuiteTest], inventory: InventoryFile, run_folder: RunFolder
+    ) -> None:
         """Take the lease of the site, and begin the journal with the state of the site."""
         asked = self._selected.plan(session, tests)
         preview = Preview(self._config, inventory)
-        run = Run(inventory, papers.root, self._tell, self._prompt)
+        run = Run(inventory, run_folder.root, self._tell, self._prompt)
         self._interruptions.catch()
         self._warn(inventory)
         try:
-            papers.choose_baseline(asked.history)
-            papers.approved = preview.approval(asked, tests)
-            run.open(asked, papers.approval)
+            run_folder.choose_baseline(asked.history)
+            run_folder.approved = preview.approval(asked, tests)
+            run.open(asked, run_folder.approval)
         except SiteError as error:
             pytest.exit(f"not proven: {error}", returncode=6)
         except Unrecorded as error:
@@ -130,11 +132,11 @@ class Session:
         self._config.stash[OPEN_RUN] = run
         gc.freeze()  # modules and collected tests stay to the end, and searching them for garbage takes long
         scene = found_scene(inventory, run.found)
-        papers.plan = preview.document(asked, tests, scene)
+        run_folder.plan = preview.document(asked, tests, scene)
         self._estimate = estimate(tests, asked.history.seconds, with_ceph(scene, run.observer, tests))
-        if papers.approved is not None:
+        if run_folder.approved is not None:
             try:
-                papers.approved.store(run.folder)
+                run_folder.approved.store(run.folder)
             except OSError as error:
                 pytest.exit(
                     f"not proven: {run.folder}: the approval cannot be kept: {error.strerror}", conclusion.UNRECORDED
@@ -149,11 +151,11 @@ class Session:
         if omitted := left_out(inventory, self._selected.scope):
             self._progress.line(f"scope {self._selected.scope} leaves out: {short(', '.join(omitted))}")
 
-    def _tell_expired(self, inventory: Inventory) -> None:
+    def _tell_expired(self, inventory: InventoryFile) -> None:
         for line in expired(inventory, LiveClock().utc().date()):
             self._progress.line(f"warning: {line}", yellow=True)
 
-    def _warn(self, inventory: Inventory) -> None:
+    def _warn(self, inventory: InventoryFile) -> None:
         self._tell_expired(inventory)
         if not inventory.simulated and ends_with_ssh(os.environ):
             self._progress.line(
@@ -179,34 +181,36 @@ class Session:
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_sessionfinish(self, session: pytest.Session) -> Generator[None, None, None]:
         """Judge the run, let other plugins write their reports, and seal them all."""
-        run, papers = self._run, self._papers
+        run, run_folder = self._run, self._run_folder
         if self._plan_refused and session.exitstatus == pytest.ExitCode.OK:
             session.exitstatus = FAILED
-        if run is None or papers is None:
+        if run is None or run_folder is None:
             self._interruptions.release()
-            if papers is not None:
-                papers.withdraw()
+            if run_folder is not None:
+                run_folder.withdraw()
             return (yield)
         self._interruptions.sealing = True
         try:
             try:
-                verdict = self._close(session, run, papers)
+                verdict = self._close(session, run, run_folder)
             except Unrecorded:
-                papers.withdraw()
+                run_folder.withdraw()
                 with contextlib.suppress(Unrecorded):  # the first file that could not be written is reported
-                    yield from self._write_other_reports(session, run, papers)
+                    yield from self._write_other_reports(session, run, run_folder)
                 raise
-            yield from self._write_other_reports(session, run, papers)
-            sealed = papers.seal(run)
-            sealed += list_site(papers.root, run.declared)
-            conclusion.conclude(self._progress, run, verdict, self._estimate, sealed, papers.comparison)
+            yield from self._write_other_reports(session, run, run_folder)
+            sealed = run_folder.seal(run)
+            sealed += list_site(run_folder.root, run.declared)
+            conclusion.conclude(self._progress, run, verdict, self._estimate, sealed, run_folder.comparison)
         except Unrecorded as error:
             session.exitstatus = conclusion.conclude_incomplete(self._progress, run, self._verdict, str(error))
         finally:
             self._interruptions.release()
         return None
 
-    def _write_other_reports(self, session: pytest.Session, run: Run, papers: Papers) -> Generator[None, None, None]:
+    def _write_other_reports(
+        self, session: pytest.Session, run: Run, run_folder: RunFolder
+    ) -> Generator[None, None, None]:
         """Let every other plugin write its report.
 
         Raises:
@@ -216,25 +220,25 @@ class Session:
             yield
         except Exception as error:  # another plugin's report went wrong
             if isinstance(error, OSError) and error.errno in NO_ROOM:
-                torn = ", ".join(papers.remove_torn(run.folder))
+                torn = ", ".join(run_folder.remove_torn(run.folder))
                 what = error.filename or f"{run.folder}: {torn or 'a report'}"
                 raise Unrecorded(f"{what}: cannot be written: {error.strerror}") from error
             self._config.notify_exception(pytest.ExceptionInfo.from_current())
             session.exitstatus = pytest.ExitCode.INTERNAL_ERROR
 
-    def _close(self, session: pytest.Session, run: Run, papers: Papers) -> Verdict:
+    def _close(self, session: pytest.Session, run: Run, run_folder: RunFolder) -> Verdict:
         """End the journal, write the verdict and our reports, and set the exit code."""
         not_run = [test.id for test in suite_tests(session.items) if test.id not in self._outcomes.begun]
         reason = "stopped" if not_run and self._exit_reason == "finished" else self._exit_reason
         self._progress.end()
         verdict = self._verdict = run.close(reason, not_run)
         self._progress.clear()
-        papers.write(run, verdict, LiveClock().now().iso())
+        run_folder.write(run, verdict, LiveClock().now().iso())
         dirty = verdict.exit_code == conclusion.DIRTY
         if dirty or session.exitstatus not in KEPT:
             others_failed = self._outcomes.others_failed or self._selected.not_all_collected
             session.exitstatus = FAILED if others_failed and not dirty else verdict.exit_code
-            if session.exitstatus == 0 and self._config.getoption("--pveha-fail-on") and papers.is_regression:
+            if session.exitstatus == 0 and self._config.getoption("--pveha-fail-on") and run_folder.is_regression:
                 session.exitstatus = conclusion.REGRESSION
         return verdict
 
@@ -242,5 +246,5 @@ class Session:
     def pytest_unconfigure(self) -> None:
         """Close the terminal, and let withdrawn reporters end like the others."""
         self._prompt.close()
-        if self._papers is not None:
-            self._papers.restore()
+        if self._run_folder is not None:
+            self._run_folder.restore()

@@ -4,7 +4,7 @@ Importing this package loads pydantic and ruamel.yaml (about 0.2 s), so plug-in 
 """
 
 from pytest_pveha.inventory.consent import consent_refusal, consent_refusals, node_digest
-from pytest_pveha.inventory.load import Site, load
+from pytest_pveha.inventory.load import InventoryFile, load
 from pytest_pveha.inventory.model import Inventory
 from pytest_pveha.inventory.people import FAULT_KINDS
 from pytest_pveha.inventory.schema import json_schema
@@ -12,9 +12,13 @@ from pytest_pveha.inventory.secrets import SecretRef
 from pytest_pveha.inventory.simulated import simulator_spec
 from pytest_pveha.inventory.values import parse_duration
 
+Site = InventoryFile
+"""Its name in released versions."""
+
 __all__ = [
     "FAULT_KINDS",
     "Inventory",
+    "InventoryFile",
     "SecretRef",
     "Site",
     "consent_refusal",

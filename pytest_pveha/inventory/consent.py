@@ -7,7 +7,7 @@ from datetime import datetime
 from hashlib import sha256
 
 from pytest_pveha.inventory.document import shown
-from pytest_pveha.inventory.load import Site
+from pytest_pveha.inventory.load import InventoryFile
 from pytest_pveha.inventory.people import FAULT_KINDS, Consent
 
 
@@ -17,7 +17,7 @@ def node_digest(names: Sequence[str]) -> str:
 
 
 def consent_refusal(
-    site: Site,
+    site: InventoryFile,
     *,
     now: datetime,
     cluster_name: str | None,
@@ -42,7 +42,7 @@ def consent_refusal(
 
 
 def consent_refusals(
-    site: Site,
+    site: InventoryFile,
     *,
     now: datetime,
     cluster_name: str | None,
@@ -105,7 +105,7 @@ def _not_given(consent: Consent) -> str | None:
 
 
 def _other_cluster(
-    site: Site, consent: Consent, cluster_name: str | None, node_names: Sequence[str] | None
+    site: InventoryFile, consent: Consent, cluster_name: str | None, node_names: Sequence[str] | None
 ) -> str | None:
     if cluster_name is not None and cluster_name != consent.cluster:
         return (

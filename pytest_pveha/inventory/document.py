@@ -45,7 +45,7 @@ Where = tuple[Key, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class InventoryFinding:
     """An error in the file, and its place."""
 
     where: Where
@@ -65,7 +65,7 @@ class Document:
     sha256: str = ""
     data: dict[str, Any] = field(default_factory=dict)
     lines: dict[Where, int] = field(default_factory=dict)
-    findings: list[Finding] = field(default_factory=list)
+    findings: list[InventoryFinding] = field(default_factory=list)
     text: str = ""
     written: list[str] = field(default_factory=list)
     """The lines of the text."""
@@ -83,7 +83,7 @@ class Document:
         """Return the text of that line; empty if there is none."""
         return self.written[line - 1] if 0 < line <= len(self.written) else ""
 
-    def refuse(self, findings: Iterable[Finding]) -> InventoryError:
+    def refuse(self, findings: Iterable[InventoryFinding]) -> InventoryError:
         """Return the error that lists all findings, one per line, in the order of the file."""
         lines = []
         for finding in self._caused(list(findings)):
@@ -96,7 +96,7 @@ class Document:
             lines.append((line, f"{where}{finding.what}{correction}"))
         return InventoryError("\n".join(text for _, text in sorted(dict.fromkeys(lines), key=lambda pair: pair[0])))
 
-    def _caused(self, findings: list[Finding]) -> list[Finding]:
+    def _caused(self, findings: list[InventoryFinding]) -> list[InventoryFinding]:
         """Return the causes in place of the findings: characters that look right, and decimal commas."""
         wrong = list(slips(self.written))
         if spoiling := [slip for slip in wrong if slip.spoils]:
@@ -108,7 +108,7 @@ class Document:
             if line in by_line:
                 finding = corrected(by_line[line])
             elif (better := decimal_comma(self.text_of(line))) is not None:
-                finding = Finding((), "has a decimal comma; expected a point", line, better=better)
+                finding = InventoryFinding((), "has a decimal comma; expected a point", line, better=better)
             caused.append(finding)
         return caused
 
@@ -120,9 +120,9 @@ class Document:
         return len(before), before[-1] + value + now[len(before[-1]) + end - begin :]
 
 
-def corrected(correction: Correction) -> Finding:
+def corrected(correction: Correction) -> InventoryFinding:
     """Return a correction as a finding."""
-    return Finding((), correction.cause, correction.line, better=correction.better)
+    return InventoryFinding((), correction.cause, correction.line, better=correction.better)
 
 
 def shown(text: str, limit: int = 60) -> str:
@@ -220,7 +220,7 @@ def _text(document: Document, raw: bytes) -> str:
             and (char := raw[error.start : error.start + 1].decode("cp1252", "replace")).isalpha()
         ):
             what = f"the letter {char} is saved in Windows-1252 (ANSI)"
-        raise document.refuse([Finding((), f"{what}; save the file in UTF-8", line)]) from None
+        raise document.refuse([InventoryFinding((), f"{what}; save the file in UTF-8", line)]) from None
 
 
 def _brackets(text: str) -> int:
@@ -260,11 +260,13 @@ def _compose(document: Document, text: str) -> Node | None:
             raise document.refuse([corrected(correction)]) from None
         opened = getattr(error, "context_mark", None)
         if opened is not None and "quoted scalar" in str(getattr(error, "context", "")):
-            raise document.refuse([Finding((), "a quote that opens here is never closed", opened.line + 1)]) from None
+            raise document.refuse(
+                [InventoryFinding((), "a quote that opens here is never closed", opened.line + 1)]
+            ) from None
         # without the mark's snippet, because the line may contain a secret
         parts = [getattr(error, name, None) or getattr(error, other, None) for name, other in _PROBLEM]
         problem = _blinded(", ".join(str(part) for part in parts if part)) or type(error).__name__
-        raise document.refuse([Finding((), f"not valid YAML: {shown(problem, 200)}", line)]) from None
+        raise document.refuse([InventoryFinding((), f"not valid YAML: {shown(problem, 200)}", line)]) from None
     except Exception as error:
         # the parser itself may fail on odd input, for example with a ValueError in a directive
         raise _whole(document, f"not valid YAML ({type(error).__name__})") from None
@@ -286,7 +288,7 @@ def _token(text: str) -> str:
 
 
 def _whole(document: Document, what: str, node: Node | None = None) -> InventoryError:
-    return document.refuse([Finding((), what, 1 if node is None else node.start_mark.line + 1)])
+    return document.refuse([InventoryFinding((), what, 1 if node is None else node.start_mark.line + 1)])
 
 
 def _kind(node: Node) -> str:
@@ -396,7 +398,7 @@ class _Walk:
         return self._say(where, _NO_TAG, line)
 
     def _say(self, where: Where, what: str, line: int) -> Any:
-        self._document.findings.append(Finding(where, what, line))
+        self._document.findings.append(InventoryFinding(where, what, line))
         return _MISSING
 
     def _spend(self, node: Node, where: Where, depth: int) -> None:
@@ -404,10 +406,10 @@ class _Walk:
         line = node.start_mark.line + 1
         if self._left < 0:
             what = f"more than {MAX_VALUES} values once aliases are expanded; expected an inventory"
-            raise self._document.refuse([Finding((), what, line)])
+            raise self._document.refuse([InventoryFinding((), what, line)])
         if depth > MAX_DEPTH:
             what = f"nested deeper than {MAX_DEPTH} levels, or an alias of a block inside itself"
-            raise self._document.refuse([Finding((), what, line)])
+            raise self._document.refuse([InventoryFinding((), what, line)])
 
 
 class Whole(int):

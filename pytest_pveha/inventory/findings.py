@@ -13,14 +13,14 @@ from pydantic_core import ErrorDetails
 
 from pytest_pveha.inventory.base import Block, meaning
 from pytest_pveha.inventory.corrections import indent_like
-from pytest_pveha.inventory.document import Document, Finding, Key, Where, shown
+from pytest_pveha.inventory.document import Document, InventoryFinding, Key, Where, shown
 from pytest_pveha.inventory.driver import UNKNOWN_DRIVER, Driver
 from pytest_pveha.inventory.values import Rewrite, kind, quoted, unquoted
 
 
 def findings(
     error: ValidationError, root: type[Block], data: Mapping[str, Any], document: Document
-) -> Iterator[Finding]:
+) -> Iterator[InventoryFinding]:
     """Yield one finding for each of the errors in ``data``, at the key it is about."""
     details = error.errors(include_url=False, include_context=True, include_input=True)
     for detail in details:
@@ -33,16 +33,16 @@ def findings(
             yield misplaced
             continue
         try:
-            yield Finding(where, _words(detail, where, models), value=getattr(_cause(detail), "value", None))
+            yield InventoryFinding(where, _words(detail, where, models), value=getattr(_cause(detail), "value", None))
         except Rewrite as error:
-            yield Finding(where, str(error), value=error.value)
+            yield InventoryFinding(where, str(error), value=error.value)
 
 
 def _cause(detail: ErrorDetails) -> object:
     return detail.get("ctx", {}).get("error")
 
 
-def _misplaced(where: Where, models: _Models, document: Document) -> Finding | None:
+def _misplaced(where: Where, models: _Models, document: Document) -> InventoryFinding | None:
     """Return the finding about a key of the block above it or around it, which is only indented wrongly."""
     key, parent, line = str(where[-1]), where[:-1], document.lines.get(where, 0)
     text = document.text_of(line)
@@ -52,12 +52,12 @@ def _misplaced(where: Where, models: _Models, document: Document) -> Finding | N
     above = max(siblings, key=lambda place: siblings[place], default=())
     if above and key in _keys(models.at(above)):
         indent = _indent(document.text_of(siblings[above])) + 2
-        return Finding(where, f"belongs to `{above[-1]}`, so indent it", better=indent_like(text, indent))
+        return InventoryFinding(where, f"belongs to `{above[-1]}`, so indent it", better=indent_like(text, indent))
     for end in range(len(parent) - 1, -1, -1):
         if key in _keys(models.at(parent[:end])):
             indent = _indent(document.text_of(document.lines.get(parent[: end + 1], 0)))
             what = f"doesn't belong to `{parent[end]}`, so indent it less, with its block"
-            return Finding(where, what, better=indent_like(text, indent))
+            return InventoryFinding(where, what, better=indent_like(text, indent))
     return None
 
 

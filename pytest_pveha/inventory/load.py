@@ -13,14 +13,14 @@ from pydantic import ValidationError
 
 from pytest_pveha import extensions
 from pytest_pveha.errors import InventoryError
-from pytest_pveha.inventory.document import Document, Finding, Where, parse, read
+from pytest_pveha.inventory.document import Document, InventoryFinding, Where, parse, read
 from pytest_pveha.inventory.findings import findings
 from pytest_pveha.inventory.model import Inventory
 from pytest_pveha.inventory.rules import broken_rules
 
 
 @dataclass(frozen=True, slots=True)
-class Site:
+class InventoryFile:
     """A site as its inventory describes it."""
 
     path: Path
@@ -87,9 +87,9 @@ class Site:
         Args:
             value: what to write in place of the key's value.
         """
-        return self._document.refuse([Finding(where, what, value=value)])
+        return self._document.refuse([InventoryFinding(where, what, value=value)])
 
-    def supplied(self, extra: Mapping[str, Any]) -> Site:
+    def supplied(self, extra: Mapping[str, Any]) -> InventoryFile:
         """Return this site with the simulator's addresses, ports and credentials; file and checksum stay the same.
 
         Blocks are merged by key, and the entries of ``guests`` by ``id``; ``extra`` takes precedence.
@@ -101,10 +101,10 @@ class Site:
         if not self.simulated:
             raise ValueError("only a simulated site can be supplied with addresses")
         data = _merged(self._document.data, extra)
-        return Site(self.path, self.sha256, checked(self._document, data), self._document)
+        return InventoryFile(self.path, self.sha256, checked(self._document, data), self._document)
 
 
-def load(path: Path, raw: bytes | None = None) -> Site:
+def load(path: Path, raw: bytes | None = None) -> InventoryFile:
     """Load the site that this inventory file describes. Opens no other file, and none at all if ``raw`` is its content.
 
     Modules of installed packages are imported first, for the inventory may name their drivers.
@@ -116,7 +116,7 @@ def load(path: Path, raw: bytes | None = None) -> Site:
     """
     extensions.load()
     document = read(path) if raw is None else parse(path, raw)
-    return Site(path.absolute(), document.sha256, checked(document, document.data), document)
+    return InventoryFile(path.absolute(), document.sha256, checked(document, document.data), document)
 
 
 def checked(document: Document, data: Mapping[str, Any]) -> Inventory:

@@ -5,28 +5,28 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from pytest_pveha.inventory.document import Finding, Where, shown
+from pytest_pveha.inventory.document import InventoryFinding, Where, shown
 from pytest_pveha.inventory.driver import Bmc
 from pytest_pveha.inventory.findings import meant
 from pytest_pveha.inventory.hardware import Node
 from pytest_pveha.inventory.model import Inventory
 from pytest_pveha.inventory.simulated import Simulator
 
-Rule = Callable[[Inventory], Iterator[Finding]]
+Rule = Callable[[Inventory], Iterator[InventoryFinding]]
 
 
-def broken_rules(inventory: Inventory) -> Iterator[Finding]:
+def broken_rules(inventory: Inventory) -> Iterator[InventoryFinding]:
     """Yield everything that is wrong between the blocks."""
     for rule in RULES:
         yield from rule(inventory)
 
 
-def _twice(entries: Iterator[tuple[Where, str, str]]) -> Iterator[Finding]:
+def _twice(entries: Iterator[tuple[Where, str, str]]) -> Iterator[InventoryFinding]:
     """Yield a finding for each entry (place, value to compare, description) whose value occurred before."""
     first: dict[str, str] = {}
     for where, value, words in entries:
         if value in first:
-            yield Finding(where, f"{words}, first by {first[value]}; expected each only once")
+            yield InventoryFinding(where, f"{words}, first by {first[value]}; expected each only once")
         else:
             first[value] = ".".join(str(key) for key in where[:2]) if where[0] == "nodes" else _entry(where)
 
@@ -35,7 +35,7 @@ def _entry(where: Where) -> str:
     return "".join(f"[{key}]" if isinstance(key, int) else f".{key}" for key in where).removeprefix(".")
 
 
-def unique_names(inventory: Inventory) -> Iterator[Finding]:
+def unique_names(inventory: Inventory) -> Iterator[InventoryFinding]:
     """Names, ids and addresses of nodes and guests are unique."""
     yield from _twice(
         (("nodes", name), name.lower(), "is the same name but for upper and lower case") for name in inventory.nodes
@@ -84,7 +84,7 @@ def _bmcs(inventory: Inventory) -> Iterator[tuple[str, Bmc]]:
     return ((name, node.bmc) for name, node in inventory.nodes.items() if node.bmc)
 
 
-def known_names(inventory: Inventory) -> Iterator[Finding]:
+def known_names(inventory: Inventory) -> Iterator[InventoryFinding]:
     """Every named node, guest and tier exists."""
     nodes, guests = list(inventory.nodes), [guest.id for guest in inventory.guests]
     tiers = list(inventory.objectives.tiers)
@@ -129,7 +129,7 @@ def named_switches(inventory: Inventory) -> list[str]:
     return list(dict.fromkeys([*over, *([device.switch] if device and device.switch else [])]))
 
 
-def _rooms_of_paths(inventory: Inventory, simulator: Simulator) -> Iterator[Finding]:
+def _rooms_of_paths(inventory: Inventory, simulator: Simulator) -> Iterator[InventoryFinding]:
     """Simulated paths connect rooms that exist."""
     rooms = [node.room for node in inventory.nodes.values() if node.room]
     if inventory.quorum_device and inventory.quorum_device.room:
@@ -140,7 +140,7 @@ def _rooms_of_paths(inventory: Inventory, simulator: Simulator) -> Iterator[Find
             yield from _known(where, room, list(dict.fromkeys(rooms)), "room", "nodes or quorum_device")
 
 
-def _simulated_storages(simulator: Simulator, nodes: list[str], guests: list[str]) -> Iterator[Finding]:
+def _simulated_storages(simulator: Simulator, nodes: list[str], guests: list[str]) -> Iterator[InventoryFinding]:
     """Guests are on existing storages, and are replicated from a storage of type zfs to a node."""
     every = list(dict.fromkeys([*guests, *(played.id for played in simulator.guests)]))
     storages = {
@@ -157,12 +157,12 @@ def _simulated_storages(simulator: Simulator, nodes: list[str], guests: list[str
         yield from _known((*here, "guest"), job.guest, every, "guest", "guests")
         yield from _known((*here, "target"), job.target, nodes, "node", "nodes")
         if job.guest in every and storages.get(lies_on.get(job.guest) or "") != "zfs":
-            yield Finding(
+            yield InventoryFinding(
                 (*here, "guest"), f"{job.guest} lies on no storage of type zfs; expected one that can be replicated"
             )
 
 
-def _simulated_affinities(simulator: Simulator, nodes: list[str], guests: list[str]) -> Iterator[Finding]:
+def _simulated_affinities(simulator: Simulator, nodes: list[str], guests: list[str]) -> Iterator[InventoryFinding]:
     """Rules and groups of a simulated site name existing nodes, HA guests and groups."""
     outside = {played.id for played in simulator.guests if not played.ha}
     every = dict.fromkeys([*guests, *(played.id for played in simulator.guests)])
@@ -177,51 +177,53 @@ def _simulated_affinities(simulator: Simulator, nodes: list[str], guests: list[s
             yield from _known(("simulator", "rules", name, "nodes", node), node, nodes, "node", "nodes")
         if (rule.affinity == "node") != bool(rule.nodes):
             text = "names nodes" if rule.nodes else "names no nodes"
-            yield Finding(("simulator", "rules", name), f"{text}; expected nodes for affinity node, and for it alone")
+            yield InventoryFinding(
+                ("simulator", "rules", name), f"{text}; expected nodes for affinity node, and for it alone"
+            )
     for name, group in simulator.groups.items():
         for node in group.nodes:
             yield from _known(("simulator", "groups", name, "nodes", node), node, nodes, "node", "nodes")
 
 
-def _known(where: Where, name: str | None, known: list[str], kind: str, block: str) -> Iterator[Finding]:
+def _known(where: Where, name: str | None, known: list[str], kind: str, block: str) -> Iterator[InventoryFinding]:
     if name is not None and name not in known:
         hint = meant(name, known)
         listed = ", ".join(known[:8]) + (", …" if len(known) > 8 else "") if known else "none yet"
-        yield Finding(where, f"{kind} {shown(name)} is not in {block};{hint} expected one of: {listed}")
+        yield InventoryFinding(where, f"{kind} {shown(name)} is not in {block};{hint} expected one of: {listed}")
 
 
-def one_of_each(inventory: Inventory) -> Iterator[Finding]:
+def one_of_each(inventory: Inventory) -> Iterator[InventoryFinding]:
     """Alternatives aren't mixed, and required choices are made."""
     for index, guest in enumerate(inventory.guests):
         for number, probe in enumerate(guest.probes):
             given = [name for name in type(probe).model_fields if getattr(probe, name) is not None]
             if len(given) != 1:
                 saw = f"has {' and '.join(given)}" if given else "is empty"
-                yield Finding(
+                yield InventoryFinding(
                     ("guests", index, "probes", number), f"{saw}; expected exactly one of tcp, http, icmp, agent"
                 )
     for name, network in inventory.networks.items():
         if (network.cidr is None) == (network.interface is None):
             saw = "has neither cidr nor interface" if network.cidr is None else "has both cidr and interface"
-            yield Finding(("networks", name), f"{saw}; expected one of them")
+            yield InventoryFinding(("networks", name), f"{saw}; expected one of them")
     for name, node in inventory.nodes.items():
         if node.ssh.known_hosts and node.ssh.host_key:
-            yield Finding(("nodes", name, "ssh"), "has both known_hosts and host_key; expected one of them")
+            yield InventoryFinding(("nodes", name, "ssh"), "has both known_hosts and host_key; expected one of them")
     if inventory.evidence.signing_key and not inventory.evidence.signer:
-        yield Finding(
+        yield InventoryFinding(
             ("evidence",), "has a signing_key and no signer; expected signer: who signs, usually an e-mail address"
         )
 
 
-def backup_server_is_known(inventory: Inventory) -> Iterator[Finding]:
+def backup_server_is_known(inventory: Inventory) -> Iterator[InventoryFinding]:
     """The inventory pins the backup server's certificate, in exactly one way."""
     pbs = inventory.backup.pbs if inventory.backup is not None else None
     if pbs is not None and (pbs.ca_file is None) == (pbs.fingerprint is None):
         has = "has neither ca_file nor fingerprint" if pbs.ca_file is None else "has both ca_file and fingerprint"
-        yield Finding(("backup", "pbs"), f"{has}; expected one of them")
+        yield InventoryFinding(("backup", "pbs"), f"{has}; expected one of them")
 
 
-def without_proxmox(inventory: Inventory) -> Iterator[Finding]:
+def without_proxmox(inventory: Inventory) -> Iterator[InventoryFinding]:
     """A site without Proxmox has no block that needs Proxmox."""
     if inventory.cluster.proxmox:
         return
@@ -235,28 +237,30 @@ def without_proxmox(inventory: Inventory) -> Iterator[Finding]:
     }
     for where, block in named.items():
         if block is not None:
-            yield Finding(where, "can't be combined with cluster.proxmox: false; remove one of the two")
+            yield InventoryFinding(where, "can't be combined with cluster.proxmox: false; remove one of the two")
 
 
-def api_is_usable(inventory: Inventory) -> Iterator[Finding]:
+def api_is_usable(inventory: Inventory) -> Iterator[InventoryFinding]:
     """The inventory pins the certificate of each endpoint, in exactly one way."""
     api = inventory.cluster.api
     if api is None:
         return
     where: Where = ("cluster", "api")
     if api.ca_file and api.fingerprints:
-        yield Finding(where, "has both ca_file and fingerprints; expected one of them")
+        yield InventoryFinding(where, "has both ca_file and fingerprints; expected one of them")
     for endpoint in api.fingerprints:
         if endpoint not in api.endpoints:
-            yield Finding((*where, "fingerprints"), f"{endpoint} is not in cluster.api.endpoints; expected only those")
+            yield InventoryFinding(
+                (*where, "fingerprints"), f"{endpoint} is not in cluster.api.endpoints; expected only those"
+            )
     for index, endpoint in enumerate(api.endpoints):
         if api.fingerprints and endpoint not in api.fingerprints:
-            yield Finding(
+            yield InventoryFinding(
                 (*where, "endpoints", index), f"{endpoint} has no entry in cluster.api.fingerprints; expected one"
             )
 
 
-def jumps_come_from_outside(inventory: Inventory) -> Iterator[Finding]:
+def jumps_come_from_outside(inventory: Inventory) -> Iterator[InventoryFinding]:
     """No jump host is a node of the cluster, because its loss would lock us out."""
     own = {name.lower(): name for name in inventory.nodes}
     own |= {node.address: name for name, node in inventory.nodes.items() if node.address}
@@ -266,28 +270,28 @@ def jumps_come_from_outside(inventory: Inventory) -> Iterator[Finding]:
         host = node.ssh.jump.rpartition("@")[2].rpartition(":")[0].strip("[]")
         if host in own:
             which = "this node itself" if own[host] == name else f"node {own[host]} of this cluster"
-            yield Finding(("nodes", name, "ssh", "jump"), f"is {which}; expected a host outside the cluster")
+            yield InventoryFinding(("nodes", name, "ssh", "jump"), f"is {which}; expected a host outside the cluster")
 
 
-def consent_holds_together(inventory: Inventory) -> Iterator[Finding]:
+def consent_holds_together(inventory: Inventory) -> Iterator[InventoryFinding]:
     """The consent is for this cluster, its window begins before it ends, and its names exist."""
     consent = inventory.consent
     if consent is None:
         return
     if consent.cluster != inventory.cluster.name:
-        yield Finding(
+        yield InventoryFinding(
             ("consent", "cluster"),
             f"is for cluster {consent.cluster}, and this file is about cluster {inventory.cluster.name}; "
             "expected the same name in both",
         )
     if consent.not_before >= consent.not_after:
-        yield Finding(
+        yield InventoryFinding(
             ("consent", "not_after"),
             f"{consent.not_after.isoformat()} is not after not_before, {consent.not_before.isoformat()}; "
             "expected a window that begins before it ends",
         )
     if consent.approval is not None and consent.approval.file.suffix != ".approval":
-        yield Finding(
+        yield InventoryFinding(
             ("consent", "approval", "file"),
             f"{shown(consent.approval.file.name)} does not end in .approval; "
             "expected the file that pveha approve wrote beside the plan",
@@ -295,7 +299,9 @@ def consent_holds_together(inventory: Inventory) -> Iterator[Finding]:
     nodes, guests = list(inventory.nodes), [guest.id for guest in inventory.guests]
     for index, target in enumerate(consent.targets):
         if target == "all" and len(consent.targets) > 1:
-            yield Finding(("consent", "targets", index), "all is combined with names; expected only all, or only names")
+            yield InventoryFinding(
+                ("consent", "targets", index), "all is combined with names; expected only all, or only names"
+            )
         elif target != "all":
             known = [*nodes, *guests, *inventory.storages]
             yield from _known(("consent", "targets", index), target, known, "target", "nodes, guests or storages")
@@ -303,7 +309,7 @@ def consent_holds_together(inventory: Inventory) -> Iterator[Finding]:
         yield from _known(("consent", "never_touch", "nodes", index), name, nodes, "node", "nodes")
 
 
-def real_site_is_complete(inventory: Inventory) -> Iterator[Finding]:
+def real_site_is_complete(inventory: Inventory) -> Iterator[InventoryFinding]:
     """A real site has the settings that the simulator would supply."""
     if inventory.simulator is not None:
         return
@@ -312,68 +318,74 @@ def real_site_is_complete(inventory: Inventory) -> Iterator[Finding]:
     if api is None and not inventory.cluster.proxmox:
         pass
     elif api is None:
-        yield Finding(("cluster", "api"), f"is missing; expected endpoints, token_id, token_secret and ca_file{tail}")
+        yield InventoryFinding(
+            ("cluster", "api"), f"is missing; expected endpoints, token_id, token_secret and ca_file{tail}"
+        )
     else:
         where: Where = ("cluster", "api")
         if len(api.endpoints) < 2:
             saw = f"{len(api.endpoints)} endpoint" if len(api.endpoints) == 1 else "no endpoints"
-            yield Finding((*where, "endpoints"), f"{saw}; expected two or more, because a test takes one of them away")
+            yield InventoryFinding(
+                (*where, "endpoints"), f"{saw}; expected two or more, because a test takes one of them away"
+            )
         if api.token_id is None:
-            yield Finding((*where, "token_id"), f"is missing; expected USER@REALM!NAME{tail}")
+            yield InventoryFinding((*where, "token_id"), f"is missing; expected USER@REALM!NAME{tail}")
         if api.token_secret is None:
-            yield Finding((*where, "token_secret"), f"is missing; expected a reference to a secret{tail}")
+            yield InventoryFinding((*where, "token_secret"), f"is missing; expected a reference to a secret{tail}")
         if api.ca_file is None and not api.fingerprints:
-            yield Finding(where, f"has neither ca_file nor fingerprints; expected one of them{tail}")
+            yield InventoryFinding(where, f"has neither ca_file nor fingerprints; expected one of them{tail}")
     for name, node in inventory.nodes.items():
         yield from _real_node(("nodes", name), node)
     for index, guest in enumerate(inventory.guests):
         if not guest.probes:
-            yield Finding(("guests", index, "probes"), f"is missing; expected at least one way to see it answer{tail}")
+            yield InventoryFinding(
+                ("guests", index, "probes"), f"is missing; expected at least one way to see it answer{tail}"
+            )
         for number, probe in enumerate(guest.probes):
             if probe.tcp and probe.tcp.host is None:
-                yield Finding(
+                yield InventoryFinding(
                     ("guests", index, "probes", number, "tcp", "host"), f"is missing; expected its address{tail}"
                 )
 
 
-def _real_node(where: Where, node: Node) -> Iterator[Finding]:
+def _real_node(where: Where, node: Node) -> Iterator[InventoryFinding]:
     tail = "; it is needed on a real site (without a simulator block)"
     if node.address is None:
-        yield Finding((*where, "address"), f"is missing; expected an IP address or host name{tail}")
+        yield InventoryFinding((*where, "address"), f"is missing; expected an IP address or host name{tail}")
     if node.ssh.known_hosts is None and node.ssh.host_key is None:
-        yield Finding((*where, "ssh"), f"has neither known_hosts nor host_key; expected one of them{tail}")
+        yield InventoryFinding((*where, "ssh"), f"has neither known_hosts nor host_key; expected one of them{tail}")
     if node.bmc:
         for key, what in node.bmc.incomplete():
-            yield Finding((*where, "bmc", key) if key else (*where, "bmc"), f"{what}{tail}")
+            yield InventoryFinding((*where, "bmc", key) if key else (*where, "bmc"), f"{what}{tail}")
 
 
-def simulated_site_touches_nothing_real(inventory: Inventory) -> Iterator[Finding]:
+def simulated_site_touches_nothing_real(inventory: Inventory) -> Iterator[InventoryFinding]:
     """The simulator doesn't play the devices of a site's own drivers: on a simulated site they are on this machine."""
     if inventory.simulator is None:
         return
     for name, node in inventory.nodes.items():
         for key, device in (("bmc", node.bmc), ("pdu", node.pdu)):
             if device is not None and not device.simulated and not device.reaches_this_machine_alone():
-                yield Finding(
+                yield InventoryFinding(
                     ("nodes", name, key, "address"),
                     f"the site is simulated, and the simulator plays no device of driver {device.driver}; "
                     "expected an address of this machine, like 127.0.0.1, where you play it",
                 )
 
 
-def numbers_make_sense(inventory: Inventory) -> Iterator[Finding]:
+def numbers_make_sense(inventory: Inventory) -> Iterator[InventoryFinding]:
     """Ranges are ordered and contain no guest in use, and entries aren't repeated."""
     restore = inventory.backup.restore if inventory.backup else None
     if restore:
         first, last = restore.ids
         if first > last:
-            yield Finding(
+            yield InventoryFinding(
                 ("backup", "restore", "ids"),
                 f"{first} is greater than {last}; expected the first number, then the last",
             )
         for guest in inventory.guests:
             if first <= int(guest.id.split(":")[1]) <= last:
-                yield Finding(
+                yield InventoryFinding(
                     ("backup", "restore", "ids"), f"includes guest {guest.id}; expected numbers that no guest has"
                 )
     if inventory.replication:
@@ -394,7 +406,7 @@ def numbers_make_sense(inventory: Inventory) -> Iterator[Finding]:
         for index, played in enumerate(inventory.simulator.guests):
             declared = kinds.get(played.id.split(":")[1], played.id)
             if declared != played.id:
-                yield Finding(
+                yield InventoryFinding(
                     ("simulator", "guests", index, "id"), f"{played.id} is {declared} in guests; expected the same kind"
                 )
         yield from _twice(

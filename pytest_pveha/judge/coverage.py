@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final, Protocol
 
-from pytest_pveha.judge.records import Facts, Fault, TestFacts, dicts, mapping, strings, text
+from pytest_pveha.judge.records import Facts, FaultRecord, TestFacts, dicts, mapping, strings, text
 
 ROLES: Final = ("crm-master", "other")
 """The roles that change what a fault does; any other is nobody's in particular."""
@@ -87,7 +87,7 @@ class Coverage:
         }
 
 
-class Judged(Protocol):
+class CoveringTest(Protocol):
     """A test with its verdict."""
 
     @property
@@ -96,7 +96,7 @@ class Judged(Protocol):
     def verdict(self) -> str: ...
 
 
-def coverage(tests: Sequence[Judged], facts: Facts, worst_first: Sequence[str]) -> Coverage:
+def coverage(tests: Sequence[CoveringTest], facts: Facts, worst_first: Sequence[str]) -> Coverage:
     """Return the map as it is after this run."""
     data = {} if facts.history is None else facts.history
     earlier = mapping(data.get("earlier"))
@@ -117,7 +117,7 @@ def coverage(tests: Sequence[Judged], facts: Facts, worst_first: Sequence[str]) 
     return Coverage(tuple(squares), tuple((text(row.get("run")), text(row.get("reason"))) for row in rows))
 
 
-def proofs(tests: Sequence[Judged], facts: Facts) -> list[Proof]:
+def proofs(tests: Sequence[CoveringTest], facts: Facts) -> list[Proof]:
     """Return what the accepted tests of this run prove."""
     run = "" if facts.open is None else text(facts.open.data.get("run"))
     at = "" if facts.last is None else (facts.close or facts.last).utc
@@ -125,7 +125,7 @@ def proofs(tests: Sequence[Judged], facts: Facts) -> list[Proof]:
     return [Proof(cell, at, run, test) for cell, test in sorted(cells)]
 
 
-def _tried(tests: Sequence[Judged], facts: Facts) -> list[tuple[Cell, Judged]]:
+def _tried(tests: Sequence[CoveringTest], facts: Facts) -> list[tuple[Cell, CoveringTest]]:
     return [
         (cell, test)
         for test in tests
@@ -136,7 +136,7 @@ def _tried(tests: Sequence[Judged], facts: Facts) -> list[tuple[Cell, Judged]]:
     ]
 
 
-def _cells(test: TestFacts, fault: Fault) -> Iterator[Cell]:
+def _cells(test: TestFacts, fault: FaultRecord) -> Iterator[Cell]:
     for subject in fault.of:
         role = next((role for role, nodes in test.roles.items() if subject in text(nodes).split(", ")), "")
         yield Cell(fault.proves, plain_role(role), subject)

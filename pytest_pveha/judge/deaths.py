@@ -14,7 +14,7 @@ from pytest_pveha.judge.incident import begin_of
 from pytest_pveha.judge.intervals import changes
 from pytest_pveha.judge.measured import seconds_up
 from pytest_pveha.judge.outages import away_by
-from pytest_pveha.judge.records import Streak, TestFacts, known
+from pytest_pveha.judge.records import StreakRecord, TestFacts, known
 
 
 class Death(NamedTuple):
@@ -89,7 +89,7 @@ def _silences(test: TestFacts, node: str) -> list[_Silence]:
 
 def _api_silences(test: TestFacts, probe: str, begin: int) -> list[_Silence]:
     silences = []
-    before: Streak | None = None
+    before: StreakRecord | None = None
     for answer, group in groupby(known(test.sampled(probe)), key=lambda streak: streak.answer):
         streaks = list(group)
         if answer == "bad":

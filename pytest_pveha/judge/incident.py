@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from pytest_pveha.errors import Inconclusive
-from pytest_pveha.judge.records import Fault, TestFacts
+from pytest_pveha.judge.records import FaultRecord, TestFacts
 
 
-def effect_of(test: TestFacts) -> tuple[Fault, int, int]:
+def effect_of(test: TestFacts) -> tuple[FaultRecord, int, int]:
     """Return the test's fault, and between which moments (mono ns) it took effect.
 
     Raises:
@@ -31,7 +31,7 @@ def begin_of(test: TestFacts) -> int:
     return low if fault.before is None else fault.before
 
 
-def cut_of(test: TestFacts) -> tuple[Fault, int, int]:
+def cut_of(test: TestFacts) -> tuple[FaultRecord, int, int]:
     """Return the test's fault, and when it was injected and undone (mono ns).
 
     Raises:

@@ -11,7 +11,7 @@ from itertools import pairwise
 from typing import Final
 
 from pytest_pveha.judge.intervals import touches
-from pytest_pveha.judge.records import NEVER, SECOND, Streak, TestFacts, known
+from pytest_pveha.judge.records import NEVER, SECOND, StreakRecord, TestFacts, known
 
 NOTICED: Final = 5 * SECOND
 """An outage of this length (ns) is an interruption by itself. The suites allow less where nothing is to happen."""
@@ -46,7 +46,7 @@ class Outage:
         return self.end_high - self.start_low
 
 
-def outages(runs: Sequence[Streak], limit: int) -> list[Outage]:
+def outages(runs: Sequence[StreakRecord], limit: int) -> list[Outage]:
     """Return one probe's outages in order, without merging any.
 
     Args:
@@ -54,8 +54,8 @@ def outages(runs: Sequence[Streak], limit: int) -> list[Outage]:
         limit: the longest gap (ns) that still counts as watching.
     """
     outages_seen: list[Outage] = []
-    group: list[Streak] = []
-    before: Streak | None = None
+    group: list[StreakRecord] = []
+    before: StreakRecord | None = None
     for run in known(runs):
         if run.answer == "bad":
             group.append(run)
@@ -70,7 +70,11 @@ def outages(runs: Sequence[Streak], limit: int) -> list[Outage]:
 
 
 def _outage(
-    before: Streak | None, bad: list[Streak], after: Streak | None, runs: Sequence[Streak], limit: int
+    before: StreakRecord | None,
+    bad: list[StreakRecord],
+    after: StreakRecord | None,
+    runs: Sequence[StreakRecord],
+    limit: int,
 ) -> Outage:
     first, last = bad[0], bad[-1]
     return Outage(
@@ -84,7 +88,7 @@ def _outage(
     )
 
 
-def away_by(before: Streak | None, first: Streak) -> int:
+def away_by(before: StreakRecord | None, first: StreakRecord) -> int:
     """Return by when the subject was away, after the last good streak and the first bad one.
 
     That is the end of the bad answer. If no answer came, it is the moment by which the question had arrived: that takes
@@ -95,12 +99,12 @@ def away_by(before: Streak | None, first: Streak) -> int:
     return min(first.first_end, first.first_out + before.last_end - before.last)
 
 
-def _certain(bad: Sequence[Streak], runs: Sequence[Streak], limit: int, away_by: int) -> int:
+def _certain(bad: Sequence[StreakRecord], runs: Sequence[StreakRecord], limit: int, away_by: int) -> int:
     """Return how long (ns) the subject was away for certain: the stretches of bad answers without a gap."""
     unknown = [run for run in runs if run.answer == "unknown"]
     total = 0
     begin: int | None = None
-    previous: Streak | None = None
+    previous: StreakRecord | None = None
     for run in bad:
         broken = previous is not None and (
             run.first - previous.last > limit or any(previous.last <= streak.first <= run.first for streak in unknown)
@@ -112,15 +116,15 @@ def _certain(bad: Sequence[Streak], runs: Sequence[Streak], limit: int, away_by:
     return total + _stretch(begin, previous)
 
 
-def _stretch(begin: int | None, end: Streak | None) -> int:
+def _stretch(begin: int | None, end: StreakRecord | None) -> int:
     return 0 if begin is None or end is None else max(0, end.last - begin)
 
 
-def _blind(run: Streak, limit: int) -> bool:
+def _blind(run: StreakRecord, limit: int) -> bool:
     return run.worst_gap > limit
 
 
-def hidden(runs: Sequence[Streak], limit: int) -> list[tuple[int, int]]:
+def hidden(runs: Sequence[StreakRecord], limit: int) -> list[tuple[int, int]]:
     """Return the spans (mono ns) without an answer between good ones that are longer than the limit.
 
     An outage could hide there.
@@ -143,7 +147,7 @@ def asked_by(test: TestFacts, probe: str) -> str:
     return test.watched[probe][1] if probe in test.watched else ""
 
 
-def timing_probes(test: TestFacts, sid: str) -> dict[str, list[Streak]]:
+def timing_probes(test: TestFacts, sid: str) -> dict[str, list[StreakRecord]]:
     """Return the probes that time the guest, each with its streaks: those whose failure its users would notice.
 
     Users don't notice a late agent, so it counts only if no port or page of the guest is probed, or if these answered
@@ -158,7 +162,7 @@ def timing_probes(test: TestFacts, sid: str) -> dict[str, list[Streak]]:
     }
 
 
-def _gone_unnoticed(test: TestFacts, sid: str, agent: str, served: Sequence[Sequence[Streak]]) -> bool:
+def _gone_unnoticed(test: TestFacts, sid: str, agent: str, served: Sequence[Sequence[StreakRecord]]) -> bool:
     """Return whether the guest's process ended and its agent was silent for long, but no other probe failed."""
     ends = [(seen.low, seen.high) for seen in test.told(f"runs/{sid}@") if seen.new == "gone"]
     failed = [(run.first, run.last_end) for runs in served for run in runs if run.answer == "bad"]

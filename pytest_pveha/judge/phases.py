@@ -9,7 +9,7 @@ from typing import Final
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.incident import begin_of, effect_of
 from pytest_pveha.judge.measures.durations import recovery
-from pytest_pveha.judge.records import Fault, Seen, TestFacts, integer, strings, text
+from pytest_pveha.judge.records import FaultRecord, Seen, TestFacts, integer, strings, text
 
 NAMES: Final = (
     "fault", "membership lost", "node unknown", "fence", "acknowledged", "recovery", "start", "running", "agent",
@@ -102,7 +102,7 @@ def _moments(test: TestFacts) -> dict[str, _Moment]:
     return {name: moment for name, moment in moments.items() if moment is not None}
 
 
-def _victims(test: TestFacts, fault: Fault, begin: int) -> list[str]:
+def _victims(test: TestFacts, fault: FaultRecord, begin: int) -> list[str]:
     """Return the nodes that the cluster missed, of those that the fault was aimed at; else the fault's own node."""
     aimed = {fault.node or "", *(name for key in AIMED_AT for name in strings(fault.params.get(key)))} - {""}
     missed = [

@@ -24,7 +24,7 @@ PROCESSES: Final = "processes:"
 
 
 @dataclass(frozen=True, slots=True)
-class Streak:
+class StreakRecord:
     """Equal answers of one probe in a row. Each was true at some moment between its question and its end."""
 
     probe: str
@@ -65,7 +65,7 @@ class Seen:
 
 
 @dataclass(frozen=True, slots=True)
-class Path:
+class FencePathRecord:
     """What a node's BMC answered to another node. Answers are yes, no or cant_tell."""
 
     peer: str
@@ -99,7 +99,7 @@ class Echo:
 
 
 @dataclass(frozen=True, slots=True)
-class Task:
+class TaskRecord:
     """A task of the cluster, which ran between two moments (mono ns). One for several guests has no id."""
 
     type: str
@@ -110,7 +110,7 @@ class Task:
 
 
 @dataclass(frozen=True, slots=True)
-class Fired:
+class FiredRecord:
     """Nodes that undid a fault by themselves between these moments (mono ns); None if a moment is unknown."""
 
     nodes: tuple[str, ...]
@@ -119,7 +119,7 @@ class Fired:
 
 
 @dataclass(slots=True)
-class Fault:
+class FaultRecord:
     """Everything that the journal says about one fault."""
 
     fault: str
@@ -155,7 +155,7 @@ class Fault:
     """Whether it was a short trial before the fault that the test is about."""
     healed_at: int | None = None
     """When the fault was seen to be undone (mono ns)."""
-    fired: list[Fired] = field(default_factory=list)
+    fired: list[FiredRecord] = field(default_factory=list)
     """Nodes whose dead-men undid it, though they weren't meant to."""
     unattended: bool = False
     """Whether the nodes were meant to undo it by themselves."""
@@ -188,7 +188,7 @@ class _Index:
             self.seen.setdefault(seen.what, []).append(seen)
             if "@" in seen.what:
                 self.seen.setdefault(f"{seen.what.partition('@')[0]}@", []).append(seen)
-        self.runs: dict[str, list[Streak]] = {}
+        self.runs: dict[str, list[StreakRecord]] = {}
         names = {(subject, probe) for probe, (subject, _, _) in test.watched.items()}
         for run in test.runs:
             self.runs.setdefault(run.probe, []).append(run)
@@ -226,12 +226,12 @@ class TestFacts:
     """The event that the test judges."""
     played_at: int | None = None
     """When the event's script had ended (mono ns)."""
-    runs: list[Streak] = field(default_factory=list)
+    runs: list[StreakRecord] = field(default_factory=list)
     watched: dict[str, tuple[str, str, int]] = field(default_factory=dict)
     """probe → (subject, what, period ns)"""
     took: list[Took] = field(default_factory=list)
     seen: list[Seen] = field(default_factory=list)
-    faults: list[Fault] = field(default_factory=list)
+    faults: list[FaultRecord] = field(default_factory=list)
     expects: list[dict[str, Any]] = field(default_factory=list)
     claims: list[dict[str, Any]] = field(default_factory=list)
     claimed_at: int | None = None
@@ -239,7 +239,7 @@ class TestFacts:
     claimed_until: int | None = None
     """When the last claim was made (mono ns). A readiness check that is asked early makes a claim of its own."""
     audits: list[dict[str, Any]] = field(default_factory=list)
-    paths: list[Path] = field(default_factory=list)
+    paths: list[FencePathRecord] = field(default_factory=list)
     echoes: list[Echo] = field(default_factory=list)
     asks: dict[str, int] = field(default_factory=dict)
     """Step that people were asked to do → when they were asked (mono ns)."""
@@ -251,7 +251,7 @@ class TestFacts:
     """The newest backup of each guest for which somebody looked for one."""
     scene: dict[str, Any] = field(default_factory=dict)
     """The site right before the first fault, for the rules of every test; see ``judge.rules``."""
-    tasks: list[Task] | None = None
+    tasks: list[TaskRecord] | None = None
     """The tasks that the cluster ran; None if nobody asked."""
     failed_tasks: list[str] = field(default_factory=list)
     """Those that failed, each with its error."""
@@ -273,7 +273,7 @@ class TestFacts:
         """Return what was seen of ``what``, in the journal's order. A name that ends in ``@`` stands for any node."""
         return self._index.seen.get(what, ())
 
-    def sampled(self, probe: str) -> Sequence[Streak]:
+    def sampled(self, probe: str) -> Sequence[StreakRecord]:
         """Return the probe's streaks in order of sending."""
         return self._index.runs.get(probe, ())
 
@@ -281,7 +281,7 @@ class TestFacts:
         """Return how long the probe's answers took, in the journal's order."""
         return self._index.took.get(probe, ())
 
-    def probes(self, subject: str) -> dict[str, list[Streak]]:
+    def probes(self, subject: str) -> dict[str, list[StreakRecord]]:
         """Return the subject's probes, each with its streaks in order of sending."""
         index = self._index
         return {name: index.runs.get(name, []) for name in index.probes.get(subject, ())}
@@ -299,7 +299,7 @@ class TestFacts:
         _, _, period = self.watched.get(probe, ("", "", 0))
         return 2 * max(period, SLOWEST_PERIOD)
 
-    def fault(self) -> Fault | None:
+    def fault(self) -> FaultRecord | None:
         """Return the fault that the test is about: the first one that was injected, or else planned."""
         meant = [fault for fault in self.faults if not fault.trial]
         injected = [fault for fault in meant if fault.before is not None or fault.effect == "yes"]
@@ -324,7 +324,7 @@ class Facts:
     gates: list[dict[str, Any]] = field(default_factory=list)
     tests: dict[str, TestFacts] = field(default_factory=dict)
     events: dict[str, TestFacts] = field(default_factory=dict)
-    faults: list[Fault] = field(default_factory=list)
+    faults: list[FaultRecord] = field(default_factory=list)
     found: dict[str, Any] | None = None
     """The site at the beginning of the run."""
     history: dict[str, Any] | None = None
@@ -336,7 +336,7 @@ class Facts:
 def gather(lines: Sequence[Line]) -> Facts:
     """Return the journal's lines as records. Never raises, whatever the lines contain."""
     facts = Facts(first=lines[0] if lines else None, last=lines[-1] if lines else None)
-    by_name: dict[str, Fault] = {}
+    by_name: dict[str, FaultRecord] = {}
     for line in lines:
         if line.kind == "run.open":
             facts.open = facts.open or line
@@ -417,7 +417,7 @@ def _test_line(facts: Facts, line: Line) -> None:
         test.spoilt.append(f"line {line.seq + 1} ({line.kind}) {what}")
 
 
-def _fault(facts: Facts, by_name: dict[str, Fault], line: Line) -> None:
+def _fault(facts: Facts, by_name: dict[str, FaultRecord], line: Line) -> None:
     data = line.data
     name = text(data.get("fault"))
     if line.kind == "fault.plan" or name not in by_name:
@@ -446,15 +446,15 @@ def _fault(facts: Facts, by_name: dict[str, Fault], line: Line) -> None:
     elif line.kind == "fault.fired":
         bounds = integer(data.get("low")), integer(data.get("high"))
         if not fault.unattended:
-            fault.fired.append(Fired(tuple(strings(data.get("nodes")) or ["?"]), *bounds))
+            fault.fired.append(FiredRecord(tuple(strings(data.get("nodes")) or ["?"]), *bounds))
     elif line.kind == "fault.close":
         fault.outcome = text(data.get("outcome"))
 
 
-def _planned(name: str, data: dict[str, Any], test: str | None) -> Fault:
+def _planned(name: str, data: dict[str, Any], test: str | None) -> FaultRecord:
     kind, params = text(data.get("type")) or "fault", mapping(data.get("params"))
     about = mapping(data.get("about")) or old_plans.about(name, kind, params)
-    return Fault(
+    return FaultRecord(
         name,
         kind,
         params,
@@ -515,7 +515,9 @@ def _take_samples(test: TestFacts, line: Line) -> bool:
         return False
     probe, subject, answer = words
     test.runs.append(
-        Streak(probe, subject, answer, text(data.get("saw")), first, last, first_end, last_end, count, worst_gap, out)
+        StreakRecord(
+            probe, subject, answer, text(data.get("saw")), first, last, first_end, last_end, count, worst_gap, out
+        )
     )
     return True
 
@@ -574,7 +576,7 @@ def _take_path(test: TestFacts, line: Line) -> bool:
     texts = [text(data[key]) for key in ("saw", "own_saw", "may_saw")]
     times = (min(least, most), most)
     answer, own, may = answers
-    test.paths.append(Path(peer, bmc, answer, texts[0], times, own, texts[1], may, texts[2]))
+    test.paths.append(FencePathRecord(peer, bmc, answer, texts[0], times, own, texts[1], may, texts[2]))
     return True
 
 
@@ -636,12 +638,12 @@ def _take_tasks(test: TestFacts, line: Line) -> bool:
     return len(test.tasks) == len(rows)
 
 
-def _task(row: object) -> Task | None:
+def _task(row: object) -> TaskRecord | None:
     match row:
         case [str(kind), str(of)]:
-            return Task(kind, of)
+            return TaskRecord(kind, of)
         case [str(kind), str(of), str(node), int(begin), int(end)]:
-            return Task(kind, of, node, begin, end)
+            return TaskRecord(kind, of, node, begin, end)
     return None
 
 
@@ -716,6 +718,6 @@ def _word(value: object) -> str:
     return value if isinstance(value, str) else str(value)
 
 
-def known(runs: Iterable[Streak]) -> list[Streak]:
+def known(runs: Iterable[StreakRecord]) -> list[StreakRecord]:
     """Return the streaks without those whose answer is unknown."""
     return [run for run in runs if run.answer != "unknown"]

@@ -7,12 +7,12 @@ from dataclasses import dataclass
 from itertools import zip_longest
 
 from pytest_pveha.judge.phases import phases, zero_of
-from pytest_pveha.judge.records import PROCESSES, Path, Streak, TestFacts, gather, integer, real, text
+from pytest_pveha.judge.records import PROCESSES, FencePathRecord, StreakRecord, TestFacts, gather, integer, real, text
 from pytest_pveha.record.journal import Line
 
 
 @dataclass(frozen=True, slots=True)
-class Segment:
+class ChartedAnswers:
     """A probe gave this answer from ``start`` to ``end``. Nobody asked between segments."""
 
     start: float
@@ -28,11 +28,11 @@ class ProbeTimeline:
     probe: str
     subject: str
     what: str
-    segments: tuple[Segment, ...]
+    segments: tuple[ChartedAnswers, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Mark:
+class ChartedMoment:
     """A moment in the chart: the begin of a phase, or of an act on the site."""
 
     name: str
@@ -55,7 +55,7 @@ class Expectation:
 
 
 @dataclass(frozen=True, slots=True)
-class Broken:
+class ChartedFault:
     """A fault of the test: its kind as in the coverage map, what it hit, and the node that it was aimed at."""
 
     fault: str
@@ -74,10 +74,10 @@ class TestTimeline:
     roles: tuple[tuple[str, str], ...]
     has_fault: bool
     probes: tuple[ProbeTimeline, ...]
-    marks: tuple[Mark, ...]
+    marks: tuple[ChartedMoment, ...]
     expectations: tuple[Expectation, ...]
-    paths: tuple[Path, ...] = ()
-    broken: tuple[Broken, ...] = ()
+    paths: tuple[FencePathRecord, ...] = ()
+    broken: tuple[ChartedFault, ...] = ()
 
 
 def timelines(lines: Sequence[Line]) -> list[TestTimeline]:
@@ -100,7 +100,7 @@ def _timeline(test: TestFacts) -> TestTimeline:
         expectations=(*(_expectation(row, zero) for row in test.expects), *_audits(test)),
         paths=tuple(test.paths),
         broken=tuple(
-            Broken(fault.proves, fault.of, fault.node or "")
+            ChartedFault(fault.proves, fault.of, fault.node or "")
             for fault in test.faults
             if fault.proves and not fault.trial
         ),
@@ -113,30 +113,30 @@ def _probe(test: TestFacts, name: str, zero: int) -> ProbeTimeline:
     limit = test.limit(name)
     followed = zip_longest(runs, runs[1:])
     segments = tuple(
-        Segment(_since(run.first, zero), _since(_end(run, following, limit), zero), run.answer, run.saw)
+        ChartedAnswers(_since(run.first, zero), _since(_end(run, following, limit), zero), run.answer, run.saw)
         for run, following in followed
         if run is not None
     )
     return ProbeTimeline(name, subject, what, segments)
 
 
-def _end(run: Streak, following: Streak | None, limit: int) -> int:
+def _end(run: StreakRecord, following: StreakRecord | None, limit: int) -> int:
     """Return until when the last answer counts: until the next question, unless that came too late."""
     if following is None or following.first - run.last_end > limit:
         return run.last_end
     return max(run.first, following.first)
 
 
-def _marks(test: TestFacts, zero: int) -> tuple[Mark, ...]:
-    marks = [Mark(phase.name, phase.start, phase.low, phase.high, phase.source) for phase in phases(test)]
+def _marks(test: TestFacts, zero: int) -> tuple[ChartedMoment, ...]:
+    marks = [ChartedMoment(phase.name, phase.start, phase.low, phase.high, phase.source) for phase in phases(test)]
     for fault in test.faults:
         if fault.before is not None:
             after = fault.before if fault.after is None else max(fault.before, fault.after)
             low, high = _since(fault.before, zero), _since(after, zero)
-            marks.append(Mark(f"{fault.fault} injected", low, low, high, fault.type))
+            marks.append(ChartedMoment(f"{fault.fault} injected", low, low, high, fault.type))
         if fault.heal_at is not None:
             at = _since(fault.heal_at, zero)
-            marks.append(Mark(f"{fault.fault} heal", at, at, at, fault.type))
+            marks.append(ChartedMoment(f"{fault.fault} heal", at, at, at, fault.type))
     return tuple(sorted(marks, key=lambda mark: (mark.at, mark.name)))
 
 

@@ -19,8 +19,8 @@ from pytest_pveha.judge.phases import Phase, phases
 from pytest_pveha.judge.records import (
     SECOND,
     Facts,
-    Fault,
-    Fired,
+    FaultRecord,
+    FiredRecord,
     TestFacts,
     dicts,
     gather,
@@ -137,7 +137,7 @@ class Left:
 
 
 @dataclass(frozen=True, slots=True)
-class Approval:
+class RecordedApproval:
     """The second signature that armed the run, as checked at its beginning."""
 
     approved_by: str
@@ -169,7 +169,7 @@ class Verdict:
     spent: Spent | None = None
     campaign: dict[str, Any] | None = None
     """Seed and steps, if the tests were drawn at random."""
-    approval: Approval | None = None
+    approval: RecordedApproval | None = None
     requirements: tuple[Answered, ...] = ()
     """The requirements of the site's owner, each with this run's verdict."""
     coverage: Coverage = field(default_factory=Coverage)
@@ -274,10 +274,10 @@ def _not_there(facts: Facts) -> list[tuple[str, str]]:
     return list(dict.fromkeys([*checks, *waits]))
 
 
-def _approval(said: Any) -> Approval | None:
+def _approval(said: Any) -> RecordedApproval | None:
     """Return the approval in the opening line; None if it is incomplete."""
     values = [text(mapping(said).get(key)) for key in ("approved_by", "key", "plan_digest")]
-    return Approval(*values) if all(values) else None
+    return RecordedApproval(*values) if all(values) else None
 
 
 def _campaign(said: Any) -> dict[str, Any] | None:
@@ -524,7 +524,7 @@ def _close_finding(test: TestFacts, close: dict[str, Any]) -> list[Finding]:
     return [("inconclusive", f"{error or outcome or 'it ended'}: {reason}")]
 
 
-def _heal_findings(fault: Fault) -> list[Finding]:
+def _heal_findings(fault: FaultRecord) -> list[Finding]:
     name = fault.fault or "a fault"
     if fault.outcome == "not_injected" or (fault.outcome == "healed" and fault.healed == "yes"):
         return []
@@ -547,7 +547,7 @@ def _fired_findings(test: TestFacts) -> list[Finding]:
     ]
 
 
-def _surely_after_heal(test: TestFacts, fault: Fault, fired: Fired) -> bool:
+def _surely_after_heal(test: TestFacts, fault: FaultRecord, fired: FiredRecord) -> bool:
     """Return whether the node surely acted after its fault was undone and while no other fault was in force.
 
     It may go on for a while, and could then undo a later fault too.
@@ -563,7 +563,7 @@ def _surely_after_heal(test: TestFacts, fault: Fault, fired: Fired) -> bool:
     )
 
 
-def _effect_findings(test: TestFacts, fault: Fault) -> list[Finding]:
+def _effect_findings(test: TestFacts, fault: FaultRecord) -> list[Finding]:
     name = fault.fault or "a fault"
     if "fault.plan" not in fault.kinds:
         return [("inconclusive", f"{name} has no plan in this journal, so lines are missing")]

@@ -19,7 +19,7 @@ from pytest_pveha.observe.observer import READ, Observer, View
 from pytest_pveha.observe.watchers.polling import EVERY, Turns
 from pytest_pveha.observe.watchers.streaks import Streaks
 
-PATIENCE = 4.0
+MON_TIMEOUT = 4.0
 """Seconds for an answer: a dead node must not delay the others."""
 
 OUT_OF_SCOPE = "the inventory has no Ceph"
@@ -46,7 +46,7 @@ class MonWitness:
 
     def _ask(self, node: Node) -> None:
         asked = self._clock.now()
-        inside = shell.mon_in_quorum(node, self._clock.deadline(PATIENCE))
+        inside = shell.mon_in_quorum(node, self._clock.deadline(MON_TIMEOUT))
         self._observer.note(f"mon@{node.name}", "in quorum" if inside else "out", asked, self._clock.now(), "ssh")
 
 

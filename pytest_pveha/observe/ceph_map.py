@@ -29,7 +29,7 @@ SETTLED = 15.0
 """Seconds after a change of the OSD map in which a status may still be about the old one: more than the three periods
 together."""
 
-PATIENCE = 3 * SETTLED
+STATUS_TIMEOUT = 3 * SETTLED
 """Seconds to wait for a status that is newer than the OSD map. Others may change the map again."""
 
 T = TypeVar("T")
@@ -137,7 +137,7 @@ def settled(observer: Observer, ask: Callable[[], CephStatus] | None = None) -> 
         SiteError: no node gives Ceph's status.
     """
     clock = observer.site.clock
-    deadline = clock.deadline(PATIENCE)
+    deadline = clock.deadline(STATUS_TIMEOUT)
     with ExitStack() as waiting:
         if any(_lost(observer, node) for node in observer.site.nodes):  # if it had the manager, questions hang
             waiting.enter_context(observer.waiting())

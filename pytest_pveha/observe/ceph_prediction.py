@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from pytest_pveha.handles.ceph.maps import OsdMap, OsdUsage, Pg, Place, Pool, Rule, Step, Take
+from pytest_pveha.handles.ceph.maps import CrushPlace, CrushRule, CrushStep, OsdMap, OsdUsage, Pg, Pool, Take
 from pytest_pveha.handles.ceph.status import serves
 
 MIN_IN = 0.75
@@ -33,8 +33,8 @@ class CephMap:
     """Ceph's maps, as far as a prediction needs them."""
 
     osd_map: OsdMap
-    places: Mapping[int, Place]
-    rules: Mapping[int, Rule]
+    places: Mapping[int, CrushPlace]
+    rules: Mapping[int, CrushRule]
     pgs: tuple[Pg, ...]
     rooms: Mapping[int, OsdUsage]
     stored: Mapping[int, int]
@@ -216,7 +216,7 @@ def _lacks(ceph: CephMap, pool: Pool, usable: frozenset[int]) -> str:
     )
 
 
-def room_for(rule: Rule, size: int, places: Mapping[int, Place], usable: Iterable[int]) -> int:
+def room_for(rule: CrushRule, size: int, places: Mapping[int, CrushPlace], usable: Iterable[int]) -> int:
     """Return how many of ``size`` copies the rule can place on these OSDs."""
     return sum(
         min(copies, _fit(take.steps, [(osd, places[osd]) for osd in _candidates(take, places, usable)], size))
@@ -224,7 +224,7 @@ def room_for(rule: Rule, size: int, places: Mapping[int, Place], usable: Iterabl
     )
 
 
-def _candidates(take: Take, places: Mapping[int, Place], usable: Iterable[int]) -> list[int]:
+def _candidates(take: Take, places: Mapping[int, CrushPlace], usable: Iterable[int]) -> list[int]:
     return [
         osd
         for osd in sorted(usable)
@@ -235,12 +235,12 @@ def _candidates(take: Take, places: Mapping[int, Place], usable: Iterable[int]) 
     ]
 
 
-def _fit(steps: Sequence[Step], below: Sequence[tuple[int, Place]], wanted: int) -> int:
+def _fit(steps: Sequence[CrushStep], below: Sequence[tuple[int, CrushPlace]], wanted: int) -> int:
     if not steps:
         return 1 if below else 0
     step, *later = steps
     count = step.count if step.count > 0 else wanted + step.count
-    groups: dict[str, list[tuple[int, Place]]] = {}
+    groups: dict[str, list[tuple[int, CrushPlace]]] = {}
     for osd, place in below:
         name = str(osd) if step.type == "osd" else place.where.get(step.type, "")
         if name:

@@ -17,7 +17,7 @@ from functools import partial
 from pytest_pveha.clock import Instant, Task
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.bmc import ONCE, BmcAccess, LoginRefused, NodeCommands
-from pytest_pveha.handles.fence_path import STDIN, FencePath, Reply
+from pytest_pveha.handles.fence_path import STDIN, BmcReply, FencePath
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.identity import compared, in_band
@@ -35,7 +35,7 @@ _MAY_SWITCH = frozenset({"OPERATOR", "ADMINISTRATOR", "OEM"})
 PACKAGES = {"ipmitool": "ipmitool", "curl": "curl"}
 
 
-class Turns:
+class BmcTurns:
     """Which BMC each node asks next. Thread-safe."""
 
     def __init__(self, names: tuple[str, ...]) -> None:
@@ -90,7 +90,7 @@ class _Asked:
 
     peer: str
     target: str
-    reply: Reply | None = None
+    reply: BmcReply | None = None
     told: Mapping[str, str] = field(default_factory=dict)
     trouble: str = ""
 
@@ -103,7 +103,7 @@ class _Survey:
         self._site = observer.site
         self._clock = observer.site.clock
         self._seconds = math.ceil(within) + 1
-        self._turns = Turns(self._site.nodes.names)
+        self._turns = BmcTurns(self._site.nodes.names)
         self._stop = threading.Event()
         self.known = {name: _Known() for name in self._site.nodes.names}
         self.asked: list[_Asked] = []

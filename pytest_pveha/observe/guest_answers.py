@@ -21,7 +21,7 @@ class Probes(Protocol):
         """Whether a probe of the subject did not answer last."""
 
 
-class SlowProbes(Probes, Protocol):
+class SlowAnswers(Probes, Protocol):
     """Probes that take more than a connect."""
 
     def trouble(self, subject: str, /) -> str:
@@ -33,9 +33,9 @@ class GuestAnswers:
 
     def __init__(self) -> None:
         self._connects: Probes | None = None
-        self._slow: SlowProbes | None = None
+        self._slow: SlowAnswers | None = None
 
-    def begin(self, connects: Probes, slow: SlowProbes) -> None:
+    def begin(self, connects: Probes, slow: SlowAnswers) -> None:
         """Answer with this test's probes from now on."""
         self._connects, self._slow = connects, slow
 

@@ -16,7 +16,7 @@ def runs_on(guest: Guest, node: Node) -> Condition:
 
     If a move fails, the guest stays ``started`` where it was, and HA does not try again. The LRM's journal says why.
     """
-    started, why = ha.started(Guests([guest]), Nodes([node])), ha.Refusals()
+    started, why = ha.started(Guests([guest]), Nodes([node])), ha.HaRefusals()
 
     def ask(observer: Observer) -> Answer:
         answer = started.ask(observer)

@@ -14,7 +14,7 @@ from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.clocks import wrong_clock
 from pytest_pveha.observe.condition import Condition, each_of
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.observe.watchers.witness import PATIENCE
+from pytest_pveha.observe.watchers.witness import WITNESS_TIMEOUT
 
 REREAD = 30 * SECOND
 """Nanoseconds after which a journal is read again for why a guest does not start. The LRM tries every ten seconds."""
@@ -162,7 +162,7 @@ def find_in_journals(observer: Observer, nodes: Nodes, text: str) -> Answer:
     trouble = []
     gone = {node.name for node in nodes if observer.last(f"membership/{node.name}") == "offline"}
     for node in sorted(nodes, key=lambda node: node.name in gone):
-        deadline = observer.site.clock.deadline(PATIENCE if node.name in gone else READ)
+        deadline = observer.site.clock.deadline(WITNESS_TIMEOUT if node.name in gone else READ)
         try:
             lines = node.journal(observer.incident.since, ("pve-ha-crm",), deadline)
             if any(text in line.text for line in lines):
@@ -185,7 +185,7 @@ def _clock_trouble(observer: Observer, node: Node) -> list[str]:
     ]
 
 
-class Refusals:
+class HaRefusals:
     """Why guests do not start or move, by the node's own journal. It is read again only after half a minute."""
 
     def __init__(self) -> None:
@@ -266,7 +266,7 @@ def nobody_moves() -> Condition:
 
 def started(guests: Guests, on: Nodes) -> Condition:
     """Each guest is started by HA on one of these nodes, and its process was seen there."""
-    why = Refusals()
+    why = HaRefusals()
 
     def ask(observer: Observer) -> Answer:
         view = observer.look()

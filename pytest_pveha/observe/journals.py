@@ -8,7 +8,7 @@ from pytest_pveha.handles.logs import Marker, journal_begins, read_and_mark, who
 from pytest_pveha.handles.node import ClockOffset, JournalLine, Node
 from pytest_pveha.observe.observer import READ, Observer
 
-PATIENCE = 60.0
+JOURNAL_TIMEOUT = 60.0
 """Seconds for one node's journal, which may be of hours."""
 
 EARLIER = 5
@@ -43,7 +43,7 @@ class Journals:
                 self._begun[node.name] = f"no line could be written to it before the fault: {error}"
 
     def _read(self, node: Node, text: str, begin: float | Marker) -> tuple[list[JournalLine], Marker]:
-        deadline = self._observer.site.clock.deadline(PATIENCE)
+        deadline = self._observer.site.clock.deadline(JOURNAL_TIMEOUT)
         return read_and_mark(node, f"{text} (test of {self.since:.3f})", deadline, begin)
 
     def lines(self, node: Node) -> list[JournalLine]:
@@ -69,8 +69,8 @@ class Journals:
         clock = self._observer.site.clock
         offset = node.clock_offset(clock.deadline(READ))
         since = self.since + offset.offset - offset.error
-        lines = whole_journal(node, since, clock.deadline(PATIENCE))
-        if journal_begins(node, clock.deadline(PATIENCE)) > since + 2 * offset.error:
+        lines = whole_journal(node, since, clock.deadline(JOURNAL_TIMEOUT))
+        if journal_begins(node, clock.deadline(JOURNAL_TIMEOUT)) > since + 2 * offset.error:
             raise ProtocolError(f"the journal of {node.name} no longer has the lines from when the test began")
         return [JournalLine(line.at - offset.offset, line.unit, line.text) for line in lines]
 

@@ -12,7 +12,7 @@ from pytest_pveha.observe.condition import Condition
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.reachable import answering
 
-PATIENCE = 0.25
+CONNECT_TIMEOUT = 0.25
 """Seconds in which the kernel of a live node answers a connect, or refuses it."""
 
 HALF_A_PERIOD = 0.5
@@ -30,7 +30,7 @@ def answers(observer: Observer, node: Node) -> bool:
     asked = observer.site.clock.now()
     for address in node.addresses:
         asked = observer.site.clock.now()
-        if answering(observer.site.clock, [address], PATIENCE):
+        if answering(observer.site.clock, [address], CONNECT_TIMEOUT):
             observer.note(f"answering/{node.name}", "yes", asked, observer.site.clock.now(), "tcp")
             return True
     observer.note(f"answering/{node.name}", "no", asked, asked, "tcp")

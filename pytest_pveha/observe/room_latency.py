@@ -13,7 +13,7 @@ from functools import partial
 from pytest_pveha.clock import Instant
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.layout import DEVICE, Ways
-from pytest_pveha.handles.link_latency import PATIENCE, Echoes, LinkLatency, echoes, latencies
+from pytest_pveha.handles.link_latency import PING_TIMEOUT, Echoes, LinkLatency, echoes, latencies
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.observer import READ, Observer
 
@@ -90,7 +90,7 @@ class _Survey:
                     return
                 asked = _Asked(node.name, target, host)
                 try:
-                    within = COUNT * INTERVAL + PATIENCE + _SSH
+                    within = COUNT * INTERVAL + PING_TIMEOUT + _SSH
                     asked.echoes = echoes(node, host, COUNT, INTERVAL, deadline(within))
                 except SiteError as error:
                     asked.trouble = str(error)

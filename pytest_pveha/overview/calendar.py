@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime, timedelta
 
-from pytest_pveha.overview.site import Standing
+from pytest_pveha.overview.site import SiteStatus
 from pytest_pveha.report.words import clean
 
 _MOST = 75
 """The greatest number of bytes in a line (RFC 5545, section 3.1)."""
 
 
-def calendar(standings: Iterable[Standing], now: datetime) -> bytes:
+def calendar(standings: Iterable[SiteStatus], now: datetime) -> bytes:
     """Return the file. What is overdue is on today's date, because nobody looks for it in the past."""
     lines = ["BEGIN:VCALENDAR", "VERSION:2.0", "PRODID:-//pytest-pveha//pveha due//EN"]
     for standing in standings:
@@ -20,7 +20,7 @@ def calendar(standings: Iterable[Standing], now: datetime) -> bytes:
     return b"".join(_folded(line) for line in [*lines, "END:VCALENDAR"])
 
 
-def _event(standing: Standing, now: datetime) -> Sequence[str]:
+def _event(standing: SiteStatus, now: datetime) -> Sequence[str]:
     """Return the event of the site's next test. Its UID stays the same, so that an import moves it."""
     if standing.next_due is None and not standing.overdue(now):
         return ()

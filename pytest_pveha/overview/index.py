@@ -18,8 +18,8 @@ from urllib.parse import quote
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PvehaError
-from pytest_pveha.inventory import Site as Inventory
-from pytest_pveha.overview.site import Declared, Run, Standing, standing
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.overview.site import DeclaredSite, RunSummary, SiteStatus, standing
 from pytest_pveha.report import words
 from pytest_pveha.report.badges import WORST_FIRST, Badge, badge
 from pytest_pveha.report.html import STYLE, style, templates
@@ -31,7 +31,7 @@ _MOST_NAMED: Final = 3
 """How many faults are named before they are only counted."""
 
 
-def write_index(reports: Path, standings: Sequence[Standing], now: datetime) -> Path:
+def write_index(reports: Path, standings: Sequence[SiteStatus], now: datetime) -> Path:
     """Keep these sites' rows, write the page with all sites that have one, and return its path.
 
     Raises:
@@ -48,22 +48,22 @@ def write_index(reports: Path, standings: Sequence[Standing], now: datetime) -> 
     return reports / INDEX
 
 
-def list_site(reports: Path, inventory: Inventory) -> list[str]:
+def list_site(reports: Path, inventory: InventoryFile) -> list[str]:
     """Update the page after a run of this site. Return a line for the terminal if that failed: it spoils no run."""
     now = datetime.fromisoformat(LiveClock().now().iso())
     try:
-        write_index(reports, [standing(reports, Declared.by(inventory))], now)
+        write_index(reports, [standing(reports, DeclaredSite.by(inventory))], now)
     except (OSError, ValueError, LookupError, TypeError, PvehaError) as error:
         return [f"{reports / INDEX} was not updated: {error}"]
     return []
 
 
-def known_sites(reports: Path) -> list[Standing]:
+def known_sites(reports: Path) -> list[SiteStatus]:
     """Return all sites as their last runs left them."""
     return list(_rows(reports))
 
 
-def page(standings: Sequence[Standing], now: datetime) -> str:
+def page(standings: Sequence[SiteStatus], now: datetime) -> str:
     """Return the page. Sites that need attention come first."""
     rows = sorted((_row(site, now) for site in standings), key=lambda row: row["order"])
     due = sum(site.overdue(now) for site in standings)
@@ -74,7 +74,7 @@ def page(standings: Sequence[Standing], now: datetime) -> str:
     return templates().get_template("index.html.j2").render(sites=rows, title=title, written=written)
 
 
-def _row(standing: Standing, now: datetime) -> dict[str, Any]:
+def _row(standing: SiteStatus, now: datetime) -> dict[str, Any]:
     declared, site = standing.declared, words.clean(standing.declared.site)
     tested = [_run(declared.site, run) for run in standing.tested]
     last = tested[-1]["badge"].css if tested else "not-proven"
@@ -93,14 +93,14 @@ def _row(standing: Standing, now: datetime) -> dict[str, Any]:
     }
 
 
-def when_due(standing: Standing, now: datetime) -> str:
+def when_due(standing: SiteStatus, now: datetime) -> str:
     """Return when the site must be tested again, in words."""
     if standing.overdue(now):
         return "now"
     return "no date" if standing.next_due is None else standing.next_due.astimezone().date().isoformat()
 
 
-def changes(standing: Standing) -> list[str]:
+def changes(standing: SiteStatus) -> list[str]:
     """Return each headline figure of the last test, with that of the last one before it that measured it."""
     *earlier, last = standing.tested or (None,)
     lines = []
@@ -115,7 +115,7 @@ def _some(faults: Sequence[str]) -> str:
     return ", ".join(faults) if len(faults) <= _MOST_NAMED else f"{len(faults)} faults"
 
 
-def _run(site: str, run: Run) -> dict[str, Any]:
+def _run(site: str, run: RunSummary) -> dict[str, Any]:
     return {
         "badge": badge(words.clean(run.verdict)),
         "day": run.at[:10],
@@ -123,13 +123,13 @@ def _run(site: str, run: Run) -> dict[str, Any]:
     }
 
 
-def _rows(reports: Path) -> Iterator[Standing]:
+def _rows(reports: Path) -> Iterator[SiteStatus]:
     for path in sorted(reports.glob(f"*/{_ROW}")):
         if not path.parent.is_symlink():  # reports/latest may point anywhere
             with contextlib.suppress(
                 OSError, ValueError, KeyError, TypeError
             ):  # the next run of the site writes it again
-                yield Standing.from_json(json.loads(path.read_bytes()))
+                yield SiteStatus.from_json(json.loads(path.read_bytes()))
 
 
 @contextlib.contextmanager

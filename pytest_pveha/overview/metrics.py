@@ -8,12 +8,12 @@ from pathlib import Path
 
 from prometheus_client import CollectorRegistry, Gauge, write_to_textfile
 
-from pytest_pveha.overview.site import Standing
+from pytest_pveha.overview.site import SiteStatus
 from pytest_pveha.report.badges import SIGNS
 from pytest_pveha.report.words import clean, word
 
 
-def write_metrics(path: Path, standings: Iterable[Standing], now: datetime) -> None:
+def write_metrics(path: Path, standings: Iterable[SiteStatus], now: datetime) -> None:
     """Replace the file at once, so that the collector never reads half of it.
 
     Moments instead of ages: the file may be old when it is read, and ``time() - …`` is right all the same.

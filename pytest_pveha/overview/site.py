@@ -14,7 +14,7 @@ from typing import Any, Final
 from pytest_pveha.comparison.changes import opening
 from pytest_pveha.history import Past, history
 from pytest_pveha.history.software import software_of
-from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.records import dicts, integer, mapping, text
 from pytest_pveha.overview.due import Due, Proven, State, due
 from pytest_pveha.report import badges, coverage
@@ -29,7 +29,7 @@ _STAMP: Final = re.compile(r"\d{8}T\d{6}Z(?=-)")
 
 
 @dataclass(frozen=True, slots=True)
-class Declared:
+class DeclaredSite:
     """What the inventory says about a site, as far as the overview needs it."""
 
     site: str
@@ -39,7 +39,7 @@ class Declared:
     """The promised interval in seconds; None without an ``organisation`` block."""
 
     @classmethod
-    def by(cls, inventory: Inventory) -> Declared:
+    def by(cls, inventory: InventoryFile) -> DeclaredSite:
         """Return what this inventory says."""
         organisation, model = inventory.model.organisation, inventory.model
         every = None if organisation is None else organisation.revalidate_every
@@ -47,7 +47,7 @@ class Declared:
 
 
 @dataclass(frozen=True, slots=True)
-class Run:
+class RunSummary:
     """The summary of an earlier run."""
 
     run: str
@@ -62,13 +62,13 @@ class Run:
 
 
 @dataclass(frozen=True, slots=True)
-class Standing:
+class SiteStatus:
     """A site's status."""
 
-    declared: Declared
-    latest: Run | None = None
+    declared: DeclaredSite
+    latest: RunSummary | None = None
     """The newest run, also if it broke nothing."""
-    tested: tuple[Run, ...] = ()
+    tested: tuple[RunSummary, ...] = ()
     """The newest runs that broke something, oldest first."""
     proof: str | None = None
     """When the run began that gave the newest proof (ISO 8601, UTC)."""
@@ -97,27 +97,27 @@ class Standing:
         return asdict(self)
 
     @classmethod
-    def from_json(cls, data: Mapping[str, Any]) -> Standing:
+    def from_json(cls, data: Mapping[str, Any]) -> SiteStatus:
         """Return what ``to_json`` described.
 
         Raises:
             KeyError, TypeError, ValueError: something else wrote this.
         """
         return cls(
-            declared=Declared(**data["declared"]),
-            latest=None if data["latest"] is None else Run(**data["latest"]),
-            tested=tuple(Run(**row) for row in data["tested"]),
+            declared=DeclaredSite(**data["declared"]),
+            latest=None if data["latest"] is None else RunSummary(**data["latest"]),
+            tested=tuple(RunSummary(**row) for row in data["tested"]),
             due=tuple(Due(tuple(row["faults"]), row["at"], row["why"]) for row in data["due"]),
             **{name: data[name] for name in ("proof", "proven", "provable", "uncounted")},
         )
 
 
-def standing(reports: Path, declared: Declared) -> Standing:
+def standing(reports: Path, declared: DeclaredSite) -> SiteStatus:
     """Return the site's status, from the intact run folders in ``reports/SITE``."""
     known = history(reports, declared.site, declared.cluster, simulated=declared.simulated)
     runs = [_Folder(reports / declared.site / entry.folder, entry.past) for entry in known.entries]
     if not runs:
-        return Standing(declared, uncounted=len(known.uncounted))
+        return SiteStatus(declared, uncounted=len(known.uncounted))
     killed = [_Folder(reports / declared.site / entry.folder, entry.past) for entry in known.killed]
     newest, by_id = runs[-1], {folder.past.run: folder for folder in (*killed, *runs)}
     proofs = _proofs(newest, by_id)
@@ -132,7 +132,7 @@ def standing(reports: Path, declared: Declared) -> Standing:
         for fault, result in folder.results.items():
             results.setdefault(fault, (result, folder.past.run))
     counts = mapping(newest.verdict.get("coverage"))
-    return Standing(
+    return SiteStatus(
         declared,
         latest=newest.in_short(),
         tested=tuple(folder.in_short() for folder in reversed(tested[:MOST_RUNS])),
@@ -191,12 +191,12 @@ class _Folder:
         site = mapping(opened.get("site"))
         return State(software_of(opened), mapping(site.get("configuration")), mapping(site.get("settings")))
 
-    def in_short(self) -> Run:
+    def in_short(self) -> RunSummary:
         figures = summarise(self.verdict, {}).headlines
         compared = since(environment_of(self.path, ()).get("comparison"))
         worse = f"{compared.sentence}. {compared.changes}." if compared and compared.state == "worse" else ""
         recovery = {row.name: row.value for row in figures if row.value is not None and not row.counts}
-        return Run(self.past.run, self.path.name, self.began.isoformat(), self.past.verdict, recovery, worse)
+        return RunSummary(self.past.run, self.path.name, self.began.isoformat(), self.past.verdict, recovery, worse)
 
 
 def _proofs(newest: _Folder, runs: Mapping[str, _Folder]) -> dict[str, _Folder]:

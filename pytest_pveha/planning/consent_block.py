@@ -7,9 +7,9 @@ import re
 from collections.abc import Iterable, Iterator
 from datetime import datetime, timedelta
 
-from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.people import FAULT_KINDS
-from pytest_pveha.run.plan import Document, Scene
+from pytest_pveha.run.plan import Document, PlanScene
 
 RESERVE = 1.25
 """How much longer than the estimate the window is."""
@@ -17,7 +17,7 @@ STEP = timedelta(minutes=30)
 
 
 def consent_block(
-    inventory: Inventory, document: Document, scene: Scene, seconds: float, now: datetime
+    inventory: InventoryFile, document: Document, scene: PlanScene, seconds: float, now: datetime
 ) -> Iterator[str]:
     """Yield the block's lines. What a person must decide is left empty, so that the inventory is refused until then.
 
@@ -69,7 +69,7 @@ def consent_block(
         yield f"    allowed_signers: {_text(str(given.approval.allowed_signers))}"
 
 
-def _window(inventory: Inventory, seconds: float, now: datetime) -> tuple[datetime, datetime]:
+def _window(inventory: InventoryFile, seconds: float, now: datetime) -> tuple[datetime, datetime]:
     """Return the consent's window if it is still to come and long enough; otherwise one that is."""
     given = inventory.model.consent
     needed = STEP * -(-timedelta(seconds=seconds * RESERVE) // STEP or -1)

@@ -10,7 +10,7 @@ from pathlib import Path
 from pytest_pveha.errors import PvehaError
 from pytest_pveha.evidence import sshsig
 from pytest_pveha.evidence.seal import NO_KEY
-from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.planning.answer import PreflightAnswer
 from pytest_pveha.readiness import organisation
@@ -19,7 +19,7 @@ Key = Callable[[Path], Path | None]
 """Returns the path of the signing key; writes it into that folder if it isn't in a file. None if there is no key."""
 
 
-def ask_papers(inventory: Inventory, today: date, key: Key, *, unnamed: bool = False) -> Iterator[PreflightAnswer]:
+def ask_papers(inventory: InventoryFile, today: date, key: Key, *, unnamed: bool = False) -> Iterator[PreflightAnswer]:
     """Yield an answer for each requirement that the inventory names. None of them blocks a test.
 
     Args:
@@ -46,7 +46,7 @@ def ask_papers(inventory: Inventory, today: date, key: Key, *, unnamed: bool = F
         yield PreflightAnswer(answer.verdict, "The inventory promises a time for restores", answer.saw, blocks=False)
 
 
-def _ask_runbook(inventory: Inventory, today: date) -> Answer:
+def _ask_runbook(inventory: InventoryFile, today: date) -> Answer:
     block = inventory.model.organisation
     if block is None:
         return no("the inventory names none; set organisation.runbook")
@@ -54,7 +54,7 @@ def _ask_runbook(inventory: Inventory, today: date) -> Answer:
     return organisation.known(path, block.acknowledged_by, block.acknowledged_on, block.revalidate_every, today)
 
 
-def ask_signature(inventory: Inventory, key: Key) -> Answer | None:
+def ask_signature(inventory: InventoryFile, key: Key) -> Answer | None:
     """Return whether that key can sign, by a test signature; None if there is no key."""
     try:
         with tempfile.TemporaryDirectory(prefix="pveha-") as place:

@@ -8,7 +8,7 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.interlock import SiteSurvey, objections
 from pytest_pveha.faults.safety.objections.survey import Terms
-from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.planning.answer import PreflightAnswer
 
@@ -19,7 +19,7 @@ _UNREAD = "could not be read"
 """The interlock's words if it can't tell. It refuses the run all the same."""
 
 
-def ask_losses(inventory: Inventory, observer: Observer, nodes: Iterable[str]) -> Iterator[PreflightAnswer]:
+def ask_losses(inventory: InventoryFile, observer: Observer, nodes: Iterable[str]) -> Iterator[PreflightAnswer]:
     """Yield an answer for each objection of the interlock, with the nodes that it concerns.
 
     Doesn't check which guests may go down with a node: the consent decides that, and the plan lists it for each test.

@@ -6,12 +6,12 @@ from pytest_pveha.faults.safety.dead_man import remembered
 from pytest_pveha.handles.cluster_lease import lease_holder
 from pytest_pveha.handles.site import Site
 from pytest_pveha.healing.heal_all import may_live
-from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.planning.answer import PreflightAnswer, answer_to
 
 
-def ask_others(inventory: Inventory, site: Site) -> PreflightAnswer:
+def ask_others(inventory: InventoryFile, site: Site) -> PreflightAnswer:
     """Return one answer. With any answer but yes, a run would end before its first destructive test."""
     heal = f"type: pveha heal --inventory {inventory.path}"
 

@@ -16,8 +16,7 @@ from pytest_pveha.clock import Clock, LiveClock
 from pytest_pveha.errors import PvehaError, SiteError, UnsafeTarget
 from pytest_pveha.faults.shutdown import CleanPowerOff
 from pytest_pveha.history import plain
-from pytest_pveha.inventory import Site as Inventory
-from pytest_pveha.inventory import consent_refusal
+from pytest_pveha.inventory import InventoryFile, consent_refusal
 from pytest_pveha.judge.coverage import plain_role
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.planning.answer import PreflightAnswer
@@ -36,7 +35,7 @@ from pytest_pveha.run.first_loss import losses
 from pytest_pveha.run.folder import signing_key
 from pytest_pveha.run.plan import (
     Document,
-    Scene,
+    PlanScene,
     Subject,
     canonical,
     declared_scene,
@@ -75,7 +74,7 @@ TARGETS = {
 """Fixture that names a target → what the plan calls this target."""
 
 
-def to_prove(tests: Iterable[SuiteTest], inventory: Inventory) -> list[dict[str, Any]]:
+def to_prove(tests: Iterable[SuiteTest], inventory: InventoryFile) -> list[dict[str, Any]]:
     """Return what these tests could prove: for each fault and role a row with the nodes, guests or others concerned."""
     subjects = {
         "nodes": list(inventory.model.nodes),
@@ -128,7 +127,7 @@ def seconds_of(test: SuiteTest, known: Mapping[str, float]) -> float:
     return known.get(plain(test.event or test.id), test.declared.expected or usual_time(test.declared))
 
 
-def estimate(tests: Iterable[SuiteTest], known: Mapping[str, float], scene: Scene | None = None) -> Estimate:
+def estimate(tests: Iterable[SuiteTest], known: Mapping[str, float], scene: PlanScene | None = None) -> Estimate:
     """Estimate the time of these tests: from earlier runs on this site, otherwise from their marks.
 
     Args:
@@ -150,7 +149,7 @@ def estimate(tests: Iterable[SuiteTest], known: Mapping[str, float], scene: Scen
     return total
 
 
-def _taking_time(tests: Iterable[SuiteTest], scene: Scene | None) -> Iterator[SuiteTest]:
+def _taking_time(tests: Iterable[SuiteTest], scene: PlanScene | None) -> Iterator[SuiteTest]:
     """Yield the tests that will break something. Of those that judge the same event, that is the first one."""
     played: set[str] = set()
     for test in tests:
@@ -160,7 +159,7 @@ def _taking_time(tests: Iterable[SuiteTest], scene: Scene | None) -> Iterator[Su
             yield test
 
 
-def with_ceph(scene: Scene, observer: Observer, tests: Iterable[SuiteTest]) -> Scene:
+def with_ceph(scene: PlanScene, observer: Observer, tests: Iterable[SuiteTest]) -> PlanScene:
     """Add to the scene whether Ceph can lose two hosts, if one of the tests needs that."""
     site = observer.site
     if not site.has_ceph or all(test.losses < 2 for test in tests):
@@ -171,7 +170,7 @@ def with_ceph(scene: Scene, observer: Observer, tests: Iterable[SuiteTest]) -> S
         return scene
 
 
-def _finds_its_scene(test: SuiteTest, scene: Scene) -> bool:
+def _finds_its_scene(test: SuiteTest, scene: PlanScene) -> bool:
     """Return whether the site has what the test needs: a node without HA guests, with some or many, or spare copies."""
     if test.losses > 1 and not scene.spares_two:
         return False
@@ -183,7 +182,7 @@ def _finds_its_scene(test: SuiteTest, scene: Scene) -> bool:
     return bool(guests_on) or not {"residents", "stranded"} & test.fixtures
 
 
-def unconsented(test: SuiteTest, inventory: Inventory) -> str | None:
+def unconsented(test: SuiteTest, inventory: InventoryFile) -> str | None:
     """Return why the inventory's consent does not cover this test, whatever state the site is in; None if it may."""
     declared = test.declared
     if declared is None:
@@ -210,7 +209,7 @@ def only_plans(config: pytest.Config) -> bool:
     return bool(config.getoption("--pveha-plan"))
 
 
-def outages(inventory: Inventory) -> dict[str, str]:
+def outages(inventory: InventoryFile) -> dict[str, str]:
     """Return for each risk how long its tests allow guests to be down, in words."""
     tiers = inventory.model.objectives.tiers
     rtos = sorted({tiers[guest.tier].rto for guest in inventory.model.guests})
@@ -245,11 +244,11 @@ def fencing_mails(document: Document, played: Iterable[SuiteTest]) -> Iterator[s
 class Preview:
     """Says before a run what its tests will break, and whether consent, approval and site allow it."""
 
-    def __init__(self, config: pytest.Config, inventory: Inventory) -> None:
+    def __init__(self, config: pytest.Config, inventory: InventoryFile) -> None:
         self._config = config
         self._inventory = inventory
 
-    def document(self, asked: Plan, tests: Sequence[SuiteTest], scene: Scene) -> Document:
+    def document(self, asked: Plan, tests: Sequence[SuiteTest], scene: PlanScene) -> Document:
         """Return the plan of these tests for a site in that state."""
         return plan(
             self._inventory,
@@ -349,7 +348,7 @@ class Preview:
 
     def _look(
         self, asked: Plan, tests: Sequence[SuiteTest]
-    ) -> tuple[Scene, Document, list[PreflightAnswer], list[str]]:
+    ) -> tuple[PlanScene, Document, list[PreflightAnswer], list[str]]:
         """Return the state of the site, the plan, the checks that did not pass, and the backup jobs to wait for."""
         if self._config.getoption("--pveha-no-connect"):
             scene = declared_scene(self._inventory)
@@ -401,7 +400,7 @@ class Preview:
     def _signing_key(self, place: Path) -> Path | None:
         return signing_key(self._config, self._inventory, place)
 
-    def _refuse_other_cluster(self, scene: Scene) -> None:
+    def _refuse_other_cluster(self, scene: PlanScene) -> None:
         declared = self._inventory.model.cluster.name
         if scene.cluster != declared:
             raise UnsafeTarget(

@@ -13,7 +13,7 @@ from pytest_pveha.handles.access import Right
 from pytest_pveha.handles.backups import Backups, unseen
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.handles.site import Site
-from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.planning.answer import PreflightAnswer, answer_to
@@ -25,7 +25,7 @@ _SEES_MAPPING = "Mapping.Audit|Mapping.Use|Mapping.Modify"
 """Any of them shows a mapping (pve-manager 9.2, API2/Cluster/Mapping/PCI.pm)."""
 
 
-def ask_rights(inventory: Inventory, observer: Observer) -> Iterator[PreflightAnswer]:
+def ask_rights(inventory: InventoryFile, observer: Observer) -> Iterator[PreflightAnswer]:
     """Yield an answer for the rights that every test needs, and one for each kind of test that needs more."""
     site = observer.site
     if not site.cluster.proxmox:

@@ -23,7 +23,7 @@ FRESH = 60 * SECOND
 """The end of a run skips checks that passed within this time (ns)."""
 
 
-class Again:
+class RepeatedChecks:
     """The checks that a fault can affect, and that passed before the first one."""
 
     def __init__(self, observer: Observer) -> None:

@@ -12,7 +12,7 @@ from ipaddress import ip_address, ip_network
 
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ceph.maps import OsdMap, Pool
-from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe import ceph_map
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.ceph_map import ASK, told_by
@@ -274,7 +274,7 @@ def _even(observer: Observer) -> Answer:
     return yes(f"OSDs: {counts}")
 
 
-def failure_domain(inventory: Inventory) -> Check:
+def failure_domain(inventory: InventoryFile) -> Check:
     """Return the check that Ceph survives the loss of one failure domain as declared in the inventory."""
     promised = inventory.model.ceph.failure_domain if inventory.model.ceph is not None else "host"
 
@@ -312,7 +312,7 @@ def _together(maps: CephMap, pool: Pool, kind: str) -> str:
     return ""
 
 
-def networks(inventory: Inventory) -> Check:
+def networks(inventory: InventoryFile) -> Check:
     """Return the check that Ceph's two networks and the guests' are separate, including their switches if declared."""
     declared = inventory.model.networks
 

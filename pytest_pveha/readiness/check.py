@@ -109,7 +109,7 @@ def check_of_nodes(
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class CheckResult:
     check: Check
     answer: Answer
 

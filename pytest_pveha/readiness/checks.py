@@ -8,7 +8,7 @@ from pkgutil import iter_modules
 from pytest_pveha import readiness
 from pytest_pveha.observe.condition import ask
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.readiness.check import PARTS, REGISTERED, Check, Finding
+from pytest_pveha.readiness.check import PARTS, REGISTERED, Check, CheckResult
 from pytest_pveha.readiness.silent import each_node_asked
 
 for _file in iter_modules(readiness.__path__):
@@ -37,9 +37,9 @@ CHECKS = checks_about("site")
 HOMES = REGISTERED["homes"]["homes"]
 
 
-def run_checks(observer: Observer) -> list[Finding]:
+def run_checks(observer: Observer) -> list[CheckResult]:
     """Run every blocking check that applies to the site. Waits only once for nodes that don't answer."""
     parts = [part for part, there in PARTS.items() if there(observer.site)]
     checks = [check for part in parts for check in checks_about(part) if check.blocks]
     with each_node_asked(observer):
-        return [Finding(check, ask(check.ask, observer)) for check in checks]
+        return [CheckResult(check, ask(check.ask, observer)) for check in checks]

@@ -13,7 +13,7 @@ from pytest_pveha.observe.clocks import wrong_clock
 from pytest_pveha.observe.ha import quorum_whole
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.quorum import links_down
-from pytest_pveha.observe.watchers.sampler import Probe, asked_once
+from pytest_pveha.observe.watchers.sampler import PortTarget, asked_once
 from pytest_pveha.observe.watchers.slow_probes import slow_probes
 from pytest_pveha.observe.watchers.streaks import PLAINLY
 from pytest_pveha.readiness.check import check, check_of_nodes
@@ -320,7 +320,7 @@ def _answering(observer: Observer) -> Answer:
     services = view.manager.services
     due = [guest for guest in observer.site.guests if guest.sid in services and services[guest.sid].state == "started"]
     probes = [
-        Probe(f"{guest.sid} at {port.target} port {port.port}", guest.sid, port.target, port.port)
+        PortTarget(f"{guest.sid} at {port.target} port {port.port}", guest.sid, port.target, port.port)
         for guest in due
         for port in guest.probes
     ]

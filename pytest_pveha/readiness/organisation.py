@@ -9,7 +9,7 @@ from datetime import date, datetime
 from pathlib import Path
 
 from pytest_pveha.clock import Clock
-from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Check
@@ -19,7 +19,7 @@ DAY = 86400.0
 RUNBOOK = "The runbook exists and was acknowledged in time"
 
 
-def fence_network(inventory: Inventory) -> Check | str:
+def fence_network(inventory: InventoryFile) -> Check | str:
     """Return the check that fencing doesn't depend on production's switches, or why it can't be checked."""
     networks = inventory.model.networks
     bmc = networks.get("bmc")
@@ -46,7 +46,7 @@ def fence_network(inventory: Inventory) -> Check | str:
     )
 
 
-def runbook(inventory: Inventory) -> Check | str:
+def runbook(inventory: InventoryFile) -> Check | str:
     """Return the check that the runbook exists and was acknowledged recently, or why it can't be checked."""
     block = inventory.model.organisation
     if block is None:
@@ -83,7 +83,7 @@ def known(path: Path, by: str, on: date, every: float, today: date) -> Answer:
 
 
 def repeated(
-    inventory: Inventory,
+    inventory: InventoryFile,
     last: tuple[str, str, Mapping[str, str]] | None,
     versions: Callable[[], Mapping[str, str]],
     *,

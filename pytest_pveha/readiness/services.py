@@ -21,7 +21,7 @@ _ADVICE = "move it to a machine outside of the cluster, or give the cluster a se
 
 
 @dataclass(frozen=True, slots=True)
-class Service:
+class NeededService:
     """Servers of which the cluster needs one."""
 
     name: str
@@ -37,7 +37,7 @@ class Places:
     outside: set[str] = field(default_factory=set)
     """Addresses that no guest has."""
 
-    def lost_with_cluster(self, service: Service) -> str:
+    def lost_with_cluster(self, service: NeededService) -> str:
         """Return which guests are all servers of this service; empty if another machine is one, too."""
         guests = [self.inside.get(address, "") for address in service.addresses]
         return " and ".join(dict.fromkeys(guests)) if all(guests) else ""
@@ -83,7 +83,7 @@ def services_outside(observer: Observer) -> Answer:
     return yes(f"{', '.join(service.name for service in needed) or 'it uses none'}: outside of the cluster")
 
 
-def _run_by_guests(needed: list[Service], places: Places) -> list[str]:
+def _run_by_guests(needed: list[NeededService], places: Places) -> list[str]:
     return [
         f"{service.name} ({', '.join(service.addresses)}) is {guests}, of this cluster"
         for service in needed
@@ -91,15 +91,15 @@ def _run_by_guests(needed: list[Service], places: Places) -> list[str]:
     ]
 
 
-def _quorum_device(observer: Observer) -> Iterator[Service]:
+def _quorum_device(observer: Observer) -> Iterator[NeededService]:
     site = observer.site
     if site.layout.device:
         node = next(iter(site.nodes))
         addresses = services.resolved(node, site.layout.device, site.clock.deadline(READ))
-        yield Service("the quorum device", addresses)
+        yield NeededService("the quorum device", addresses)
 
 
-def _storages(observer: Observer, *, holding_guests: bool = False) -> Iterator[Service]:
+def _storages(observer: Observer, *, holding_guests: bool = False) -> Iterator[NeededService]:
     """Yield the servers of storages; the backup server is left out."""
     site = observer.site
     node = next(iter(site.nodes))
@@ -108,10 +108,10 @@ def _storages(observer: Observer, *, holding_guests: bool = False) -> Iterator[S
         if storage.server and not storage.disabled and storage.type != "pbs" and (holds or not holding_guests):
             host = storage.server if storage.server.count(":") > 1 else storage.server.partition(":")[0]
             addresses = services.resolved(node, host, site.clock.deadline(READ))
-            yield Service(f"the server of storage {storage.name}", addresses)
+            yield NeededService(f"the server of storage {storage.name}", addresses)
 
 
-def _of_nodes(observer: Observer) -> Iterator[Service]:
+def _of_nodes(observer: Observer) -> Iterator[NeededService]:
     """Yield the nodes' name servers, time servers and file servers, once for each set of them."""
     sets: dict[tuple[str, tuple[str, ...]], None] = {}
     for node in observer.site.nodes:
@@ -119,10 +119,10 @@ def _of_nodes(observer: Observer) -> Iterator[Service]:
         sets["the time server", services.time_servers(node, observer.site.clock.deadline(READ))] = None
         for target, address in services.file_servers(node, observer.site.clock.deadline(READ)).items():
             sets[f"the server of the mount {target}", (address,)] = None
-    yield from (Service(name, addresses) for name, addresses in sets if addresses)
+    yield from (NeededService(name, addresses) for name, addresses in sets if addresses)
 
 
-def _locate(observer: Observer, needed: list[Service]) -> Places:
+def _locate(observer: Observer, needed: list[NeededService]) -> Places:
     """Find the machine behind each address: by guests' configurations, by the MAC address that answers the nodes, and
     by what guests report."""
     site, places = observer.site, Places()

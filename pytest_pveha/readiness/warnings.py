@@ -23,7 +23,7 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check
 from pytest_pveha.readiness.quiet import moment, untested_since
 
-PATIENCE = 60.0
+SEARCH_TIMEOUT = 60.0
 """Seconds that a node may take to search its journal."""
 
 MOST = 5000
@@ -154,11 +154,11 @@ def read(observer: Observer, node: Node, since: float, until: float) -> Log:
         SiteError: not even whether a fault would do harm could be read.
     """
     clock = observer.site.clock
-    ahead = node.clock_offset(clock.deadline(PATIENCE)).offset
-    begins = journal_begins(node, clock.deadline(PATIENCE))
+    ahead = node.clock_offset(clock.deadline(SEARCH_TIMEOUT)).offset
+    begins = journal_begins(node, clock.deadline(SEARCH_TIMEOUT))
 
     def search(since: float, *words: str) -> tuple[JournalLine, ...]:
-        span, deadline = (since + ahead, until + ahead), clock.deadline(PATIENCE)
+        span, deadline = (since + ahead, until + ahead), clock.deadline(SEARCH_TIMEOUT)
         lines = searched_journal(node, *span, deadline, *words, most=MOST)
         return tuple(JournalLine(line.at - ahead, line.unit, line.text) for line in lines)
 

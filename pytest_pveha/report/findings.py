@@ -39,7 +39,7 @@ _MOST_QUESTIONS: Final = 3
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class Problem:
     """A problem that somebody must fix."""
 
     severity: str
@@ -58,7 +58,7 @@ class Finding:
     """Repeats these tests."""
 
 
-def findings(verdict: Mapping[str, Any], environment: Mapping[str, Any]) -> list[Finding]:
+def findings(verdict: Mapping[str, Any], environment: Mapping[str, Any]) -> list[Problem]:
     """Return the findings, the most severe first. Both arguments are printable.
 
     Args:
@@ -76,21 +76,21 @@ def findings(verdict: Mapping[str, Any], environment: Mapping[str, Any]) -> list
     return sorted(found, key=lambda finding: ("high", "medium", "low").index(finding.severity))
 
 
-def _site(verdict: Mapping[str, Any], owner: str, due: str) -> Iterator[Finding]:
+def _site(verdict: Mapping[str, Any], owner: str, due: str) -> Iterator[Problem]:
     """Yield the findings about the site and the run as a whole."""
     left = verdict.get("left") or {"compared": False, "differences": []}
     if left["differences"] or words.word(verdict["verdict"]) == "dirty":
         saw = "; ".join(left["differences"]) or "The run could not put everything back."
         title = "The site was not left as it was found"
-        yield Finding("high", badge("dirty"), title, saw, _IMPACT["dirty"], _REMEDY["dirty"], owner, due)
+        yield Problem("high", badge("dirty"), title, saw, _IMPACT["dirty"], _REMEDY["dirty"], owner, due)
     for item in verdict["not_proven"]:
         if item["id"] == words.RUN:
             impact = "What had not been tested by then is not proven."
             title, remedy = "The run as a whole is not proven", "Remove the cause, and run it again."
-            yield Finding("medium", badge("not proven"), title, item["reason"], impact, remedy, owner, due)
+            yield Problem("medium", badge("not proven"), title, item["reason"], impact, remedy, owner, due)
 
 
-def _gate(gate: Mapping[str, Any], owner: str, due: str) -> Iterator[Finding]:
+def _gate(gate: Mapping[str, Any], owner: str, due: str) -> Iterator[Problem]:
     """Yield a finding for each readiness check that didn't say yes."""
     refused = gate["verdict"] not in ("accepted", "not applicable")
     impact = "The site is not fit to be tested, so nothing was broken." if refused else _UNKNOWN
@@ -101,10 +101,10 @@ def _gate(gate: Mapping[str, Any], owner: str, due: str) -> Iterator[Finding]:
         verdict = "rejected" if answer == "no" else "inconclusive"
         title, advice = str(check.get("title") or check.get("id") or ""), str(check.get("advice") or "")
         saw = readable(str(check.get("saw") or "nothing was seen"))
-        yield Finding(_SEVERITY[verdict], badge(verdict), title, saw, impact, advice, owner, due)
+        yield Problem(_SEVERITY[verdict], badge(verdict), title, saw, impact, advice, owner, due)
 
 
-def _tests(verdict: Mapping[str, Any], environment: Mapping[str, Any], owner: str, due: str) -> Iterator[Finding]:
+def _tests(verdict: Mapping[str, Any], environment: Mapping[str, Any], owner: str, due: str) -> Iterator[Problem]:
     """Yield a finding for each cause for which tests weren't accepted. Causes that differ only in numbers are one."""
     causes: dict[tuple[str, str], list[Mapping[str, Any]]] = {}
     for test in verdict["tests"]:
@@ -117,7 +117,7 @@ def _tests(verdict: Mapping[str, Any], environment: Mapping[str, Any], owner: st
         titles = list(dict.fromkeys(test["title"] or test["id"] for test in tests))
         waiver = _WAIVER.fullmatch(first["reason"] or "") if word == "waived" else None
         remedy = words.remedy(words.first_missed(first)) if word == "rejected" else ""
-        yield Finding(
+        yield Problem(
             _SEVERITY.get(word, "low"),
             badge(word),
             f"{word.capitalize()}: {titles[0]}"

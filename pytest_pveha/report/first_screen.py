@@ -8,13 +8,13 @@ from __future__ import annotations
 from markupsafe import Markup
 
 from pytest_pveha.report.figures import quantity
-from pytest_pveha.report.summary import Headline
+from pytest_pveha.report.summary import KeyFigure
 
 _WIDTH = 200.0
 _TREND_WIDTH, _TREND_HEIGHT, _EDGE = 120.0, 20.0, 4.0
 
 
-def bar(headline: Headline) -> Markup | None:
+def bar(headline: KeyFigure) -> Markup | None:
     """Return the headline's value as a bar with its error range and objective; None if there is nothing to draw.
 
     An open end, because a guest never answered, reaches the right edge.
@@ -47,7 +47,7 @@ def bar(headline: Headline) -> Markup | None:
     ).format(_WIDTH, Markup("").join(parts))
 
 
-def trend(headline: Headline) -> Markup | None:
+def trend(headline: KeyFigure) -> Markup | None:
     """Return the figure in the last runs as a line, with a dashed line at each update; None without earlier runs."""
     known = [point.value for point in headline.trend if point.value is not None]
     if not known:

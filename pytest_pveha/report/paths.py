@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from pytest_pveha.judge.records import Path
+from pytest_pveha.judge.records import FencePathRecord
 from pytest_pveha.report import words
 
 _WORST = ("no", "cant_tell", "yes")
 _LOOKS = {"no": ("✗", "rejected"), "cant_tell": ("?", "inconclusive"), "yes": ("✓", "accepted")}
 
 
-def matrix(paths: Sequence[Path]) -> dict[str, Any] | None:
+def matrix(paths: Sequence[FencePathRecord]) -> dict[str, Any] | None:
     """Return the table's rows and cells, with the problems in words; None if no path was asked."""
     if not paths:
         return None
@@ -33,7 +33,7 @@ def matrix(paths: Sequence[Path]) -> dict[str, Any] | None:
     return {"bmcs": [words.clean(name) for name in names], "rows": rows, "troubles": troubles}
 
 
-def _cell(path: Path | None) -> dict[str, str]:
+def _cell(path: FencePathRecord | None) -> dict[str, str]:
     if path is None:
         sign, css = _LOOKS["cant_tell"]
         return {"sign": sign, "css": css, "text": "not asked"}
@@ -45,7 +45,7 @@ def _cell(path: Path | None) -> dict[str, str]:
     return {"sign": sign, "css": css, "text": text}
 
 
-def _troubles(path: Path) -> list[str]:
+def _troubles(path: FencePathRecord) -> list[str]:
     if path.answer != "yes":
         return [path.saw]
     checks = ((path.own, path.own_saw), (path.may, path.may_saw))

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from markupsafe import Markup
 
-from pytest_pveha.judge.timeline import Broken, TestTimeline
+from pytest_pveha.judge.timeline import ChartedFault, TestTimeline
 from pytest_pveha.report import figures, svg, words
 from pytest_pveha.report.badges import WORST_FIRST, Badge, badge, worst
 
@@ -38,7 +38,7 @@ class Margin:
 
 
 @dataclass(frozen=True, slots=True)
-class Run:
+class TestRow:
     """One test with its own row."""
 
     id: str
@@ -55,7 +55,7 @@ class Run:
 
 
 @dataclass(frozen=True, slots=True)
-class Scenario:
+class ScenarioRows:
     """The runs of one test function. With more than one, the first row sums them up."""
 
     title: str
@@ -65,7 +65,7 @@ class Scenario:
     margin: Margin | None
     counts: str
     """How many runs have which verdict."""
-    runs: tuple[Run, ...]
+    runs: tuple[TestRow, ...]
     hidden: int
     """How many more runs have no row. None of them is worse than those that have one."""
 
@@ -82,7 +82,7 @@ class Option:
 class Table:
     """The scenarios with the choices of the filter."""
 
-    scenarios: tuple[Scenario, ...]
+    scenarios: tuple[ScenarioRows, ...]
     verdicts: tuple[Option, ...]
     nodes: tuple[Option, ...]
     guests: tuple[Option, ...]
@@ -125,7 +125,7 @@ def table(
     for group in by_function(tests).values():
         runs = tuple(_run(test, broken[test["id"]], anchors, names, classes) for test in group[:MOST_RUNS])
         scenarios.append(
-            Scenario(
+            ScenarioRows(
                 runs[0].title,
                 _some(dict.fromkeys(run.what for run in runs)),
                 _some(sorted({run.where for run in runs}, key=_natural)),
@@ -154,15 +154,15 @@ def filters() -> list[str]:
 
 def _run(
     test: Mapping[str, Any],
-    broken: Sequence[Broken],
+    broken: Sequence[ChartedFault],
     anchors: Mapping[str, str],
     names: Mapping[str, str],
     classes: Mapping[str, str],
-) -> Run:
+) -> TestRow:
     verdict = badge(test["verdict"])
     concerned = dict.fromkeys((*_nodes(broken), *(claim["subject"] for claim in test["claims"]), *_hit(broken)))
     css = [f"v-{verdict.css}", *(classes[name] for name in concerned if name in classes)]
-    return Run(
+    return TestRow(
         test["id"],
         test["title"] or test["id"],
         anchors.get(test["id"], ""),
@@ -187,22 +187,22 @@ def _margin(claim: Mapping[str, Any] | None, names: Mapping[str, str]) -> Margin
     return Margin(drawing, figures.figure(claim), figures.objective(claim), about)
 
 
-def _broken(timeline: TestTimeline | None) -> tuple[Broken, ...]:
+def _broken(timeline: TestTimeline | None) -> tuple[ChartedFault, ...]:
     return () if timeline is None else timeline.broken
 
 
-def _hit(broken: Sequence[Broken]) -> list[str]:
+def _hit(broken: Sequence[ChartedFault]) -> list[str]:
     return [words.clean(name) for each in broken for name in each.of]
 
 
-def _nodes(broken: Sequence[Broken]) -> list[str]:
+def _nodes(broken: Sequence[ChartedFault]) -> list[str]:
     """Return the nodes that the faults were aimed at; a guest's id has a colon."""
     return [
         words.clean(name) for each in broken for name in (*([each.node] if each.node else each.of),) if ":" not in name
     ]
 
 
-def _where(broken: Sequence[Broken], names: Mapping[str, str]) -> str:
+def _where(broken: Sequence[ChartedFault], names: Mapping[str, str]) -> str:
     places = []
     for each in broken:
         hit = ", ".join(names.get(name, name) for name in map(words.clean, each.of))

@@ -151,7 +151,7 @@ class _Test:
         names = [phase["name"] for phase in phases]
         answering = names.index(_ANSWERING) if _ANSWERING in names else len(names)
         rows = [
-            svg.Step(index + 1, phase["name"], phase["start"], end, calm=index >= answering)
+            svg.PhaseBar(index + 1, phase["name"], phase["start"], end, calm=index >= answering)
             for index, (phase, end) in enumerate(zip(phases, ends, strict=True))
         ]
         described = "; ".join(f"{phase['name']} at {words.duration(phase['start'])}" for phase in phases)

@@ -49,7 +49,7 @@ class Open:
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
+class OwnerQuestion:
     """A question of the site's owner with the run's answer."""
 
     question: str
@@ -68,7 +68,7 @@ class Point:
 
 
 @dataclass(frozen=True, slots=True)
-class Headline:
+class KeyFigure:
     """A figure that decides about a site, against its objective."""
 
     name: str
@@ -111,8 +111,8 @@ class Summary:
     """Explains the verdict by its causes."""
     open: tuple[Open, ...]
     """What isn't proven, most important first."""
-    questions: tuple[Question, ...]
-    headlines: tuple[Headline, ...]
+    questions: tuple[OwnerQuestion, ...]
+    headlines: tuple[KeyFigure, ...]
     repaired: tuple[str, ...]
     """What the run repaired, since the cluster didn't."""
     since: Since | None = None
@@ -146,7 +146,7 @@ def summarise(verdict: Mapping[str, Any], environment: Mapping[str, Any], most: 
         sentence=words.sentence(_sentence(verdict, tests, names)),
         open=_at_most(most, list(_open(verdict, tests, names))),
         questions=tuple(
-            Question(row["question"], row["verdict"], row["reason"]) for row in verdict.get("requirements") or ()
+            OwnerQuestion(row["question"], row["verdict"], row["reason"]) for row in verdict.get("requirements") or ()
         ),
         headlines=tuple(
             _with_past(figure, environment.get("comparison") or {}) for figure in _headlines(verdict, tests, names)
@@ -363,7 +363,7 @@ _TODO: Final = {
 
 def _headlines(
     verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]], names: Mapping[str, str]
-) -> Iterator[Headline]:
+) -> Iterator[KeyFigure]:
     others = [test for test in tests if _OTHER_NODE.match(words.role(test["id"]))]
     master = [test for test in tests if words.role(test["id"]).startswith("crm-master")]
     yield _slowest("Recovery after losing a node", "recovery_time", others, names)
@@ -373,7 +373,7 @@ def _headlines(
     coverage = verdict.get("coverage") or {"proven": 0, "of": 0}
     if coverage["of"]:
         never = coverage["of"] - coverage["proven"]
-        yield Headline(
+        yield KeyFigure(
             "Coverage, earlier runs included",
             "accepted" if coverage["proven"] == coverage["of"] else "not proven",
             f"{coverage['proven']} of {coverage['of']}",
@@ -389,7 +389,7 @@ def figures(verdict: Mapping[str, Any]) -> dict[str, float]:
     return {figure.name: figure.value for figure in summarise(verdict, {}).headlines if figure.value is not None}
 
 
-def _with_past(figure: Headline, comparison: Mapping[str, Any]) -> Headline:
+def _with_past(figure: KeyFigure, comparison: Mapping[str, Any]) -> KeyFigure:
     """Return the figure with its change since the baseline, and with its values in the last runs."""
     runs = comparison.get("trend") or []
     baseline = comparison.get("baseline") or {}
@@ -406,7 +406,7 @@ def _with_past(figure: Headline, comparison: Mapping[str, Any]) -> Headline:
     return replace(figure, change=_change(figure, before, baseline), trend=tuple(points) if measured > 1 else ())
 
 
-def _change(figure: Headline, before: float | None, baseline: Mapping[str, Any]) -> str:
+def _change(figure: KeyFigure, before: float | None, baseline: Mapping[str, Any]) -> str:
     """Return the change since the baseline: ``12 s slower than on 2 January 2026``."""
     if before is None or figure.value is None:
         return ""
@@ -420,19 +420,19 @@ def _change(figure: Headline, before: float | None, baseline: Mapping[str, Any])
     return f"{words.length(abs(change))} {'slower' if change > 0 else 'faster'} than on {then}{explained}"
 
 
-def _slowest(name: str, measure: str, tests: Sequence[Mapping[str, Any]], names: Mapping[str, str]) -> Headline:
+def _slowest(name: str, measure: str, tests: Sequence[Mapping[str, Any]], names: Mapping[str, str]) -> KeyFigure:
     """Return the worst value of a measure in these tests."""
     claims = [claim for test in tests for claim in test["claims"] if claim["measure"] == measure]
     claims = [claim for claim in claims if claim["verdict"] != "not proven"]
     ended_early = measure in _RECOVERY and any(_ended_early(test) for test in tests)
     if not claims:
         why = "a test ended before it could measure it" if ended_early else "no test of this run measured it"
-        return Headline(name, "inconclusive" if ended_early else "not proven", "not measured", about=why)
+        return KeyFigure(name, "inconclusive" if ended_early else "not proven", "not measured", about=why)
     ((worst, count),) = words.worst(claims)
     subject = names.get(worst["subject"], worst["subject"])
     about = subject if count == 1 else f"{subject}, the worst of {count}"
     unsure = ended_early and worst["verdict"] == "accepted"
-    return Headline(
+    return KeyFigure(
         name,
         "inconclusive" if unsure else worst["verdict"],
         figure(worst),
@@ -446,7 +446,7 @@ def _slowest(name: str, measure: str, tests: Sequence[Mapping[str, Any]], names:
     )
 
 
-def _lost_or_twice(tests: Sequence[Mapping[str, Any]], names: Mapping[str, str]) -> Headline:
+def _lost_or_twice(tests: Sequence[Mapping[str, Any]], names: Mapping[str, str]) -> KeyFigure:
     """Return how many guests never answered again after a fault, or ran on two nodes at the same time."""
     name = "Guests lost or running twice"
     claims = [claim for test in tests for claim in test["claims"] if claim["verdict"] != "not proven"]
@@ -459,14 +459,14 @@ def _lost_or_twice(tests: Sequence[Mapping[str, Any]], names: Mapping[str, str])
         about = [
             f"{', '.join(names.get(sid, sid) for sid in sorted(guests))} {kind}" for guests, kind in kinds if guests
         ]
-        return Headline(name, "rejected", str(len(lost | twice)), about=words.short("; ".join(about)))
+        return KeyFigure(name, "rejected", str(len(lost | twice)), about=words.short("; ".join(about)))
     if not recovered or not placed:
-        return Headline(name, "not proven", "not measured", about="no test of this run measured both")
+        return KeyFigure(name, "not proven", "not measured", about="no test of this run measured both")
     unknown = any(claim["low"] is None or claim["high"] is None for claim in (*recovered, *placed))
     if unknown or any(_ended_early(test) for test in tests):
-        return Headline(name, "inconclusive", "none seen", about="not every test could tell")
+        return KeyFigure(name, "inconclusive", "none seen", about="not every test could tell")
     watched = len({claim["subject"] for claim in recovered})
-    return Headline(name, "accepted", "none", about=f"{watched} watched during a fault")
+    return KeyFigure(name, "accepted", "none", about=f"{watched} watched during a fault")
 
 
 def _ended_early(test: Mapping[str, Any]) -> bool:

@@ -63,7 +63,7 @@ class Bar:
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class PhaseBar:
     """A phase from ``begin`` to ``end``, in seconds after the fault. The last phase has no ``end``.
 
     ``number`` is the phase's number in the table. ``calm`` means that everything answered again by then.
@@ -121,7 +121,7 @@ def bars(ident: str, title: str, description: str, rows: Sequence[Bar]) -> Marku
     return _chart(ident, title, description, height, parts)
 
 
-def steps(ident: str, title: str, description: str, rows: Sequence[Step]) -> Markup:
+def steps(ident: str, title: str, description: str, rows: Sequence[PhaseBar]) -> Markup:
     """Draw phases below each other. Each bar begins where the previous one ended."""
     reach = max((edge for row in rows for edge in (row.begin, row.end) if edge is not None), default=0.0)
     scale = _Scale(min((row.begin for row in rows), default=0.0), reach * 1.02, _LABELS, WIDTH - _FIGURES)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from pytest_pveha.judge.timeline import ProbeTimeline, Segment
+from pytest_pveha.judge.timeline import ChartedAnswers, ProbeTimeline
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +26,7 @@ class Gap:
 
 def gaps(probe: ProbeTimeline) -> Iterator[Gap]:
     """Yield the probe's times without good answers in order, without merging any."""
-    waiting: list[Segment] = []
+    waiting: list[ChartedAnswers] = []
     for segment in probe.segments:
         if segment.answer != "good":
             waiting.append(segment)
@@ -54,7 +54,7 @@ def _silence(probe: ProbeTimeline) -> tuple[float, float]:
     )
 
 
-def _gap(waiting: list[Segment], end: float | None) -> Gap:
+def _gap(waiting: list[ChartedAnswers], end: float | None) -> Gap:
     bad = [segment for segment in waiting if segment.answer == "bad"]
     shown = bad or waiting
     return Gap(bool(bad), shown[0].start, end, waiting[-1].end, shown[0].saw)

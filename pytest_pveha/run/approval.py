@@ -17,7 +17,7 @@ from pytest_pveha.errors import BadSignature, EvidenceError, PvehaError, UnsafeT
 from pytest_pveha.evidence import sshsig
 from pytest_pveha.evidence.approved import NAMESPACE, PLAN, SUFFIX
 from pytest_pveha.evidence.manifest import write_durably
-from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.run.plan import Document, digest, parse
 
 _AGREED = ("role", "blast", "breaks", "families", "expected_seconds", "site_reset", "combined")
@@ -67,14 +67,14 @@ def approve(plan: Path, key: Path, identity: str) -> tuple[Path, str]:
     return target, line
 
 
-def needed(inventory: Inventory) -> bool:
+def needed(inventory: InventoryFile) -> bool:
     """Return whether faults on this site need a second person's signature."""
     consent = inventory.model.consent
     return not inventory.simulated and consent is not None and consent.approval is not None
 
 
 def approved(
-    inventory: Inventory, tests: Sequence[Document], *, now: datetime, sealing_key: Callable[[], Path | None]
+    inventory: InventoryFile, tests: Sequence[Document], *, now: datetime, sealing_key: Callable[[], Path | None]
 ) -> Approved:
     """Return the approval that covers all destructive ones of these tests.
 
@@ -104,7 +104,7 @@ def approved(
 
 
 def _signed(
-    raw: bytes, signature: str, allowed: str, inventory: Inventory, sealing_key: Callable[[], Path | None]
+    raw: bytes, signature: str, allowed: str, inventory: InventoryFile, sealing_key: Callable[[], Path | None]
 ) -> Approved:
     """Return the approval if its signer isn't the one who seals the evidence."""
     try:
@@ -126,7 +126,7 @@ def _signed(
     return Approved(raw, signature, identity, parts.fingerprint)
 
 
-def _objections(plan: Document, inventory: Inventory, tests: Sequence[Document], now: datetime) -> Iterator[str]:
+def _objections(plan: Document, inventory: InventoryFile, tests: Sequence[Document], now: datetime) -> Iterator[str]:
     consent = inventory.model.consent
     assert consent is not None
     if plan.get("cluster") != consent.cluster:

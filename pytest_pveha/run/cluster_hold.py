@@ -11,7 +11,7 @@ from pytest_pveha.errors import PvehaError, SiteBusy, SiteDirty, SiteError
 from pytest_pveha.faults.safety.dead_man import remembered
 from pytest_pveha.handles.cluster_lease import RUNS_FOR, ClusterLease
 from pytest_pveha.handles.site import Site
-from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.inventory import InventoryFile
 
 RENEW = 120.0
 """Seconds between two renewals of the lease."""
@@ -23,7 +23,7 @@ AGAIN = 5.0
 class ClusterHold:
     """A lease on the cluster's nodes, which is taken before the first destructive test."""
 
-    def __init__(self, inventory: Inventory, site: Site, run: str) -> None:
+    def __init__(self, inventory: InventoryFile, site: Site, run: str) -> None:
         self._inventory = inventory
         self._site = site
         self._run = run

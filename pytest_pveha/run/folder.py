@@ -24,7 +24,7 @@ from pytest_pveha.evidence import timestamp
 from pytest_pveha.evidence.seal import NO_KEY, seal
 from pytest_pveha.history import Entry, History, remember
 from pytest_pveha.history.entry import entry
-from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.verdict import Verdict, dump
 from pytest_pveha.record.journal import Line, read
 from pytest_pveha.record.private import private_file
@@ -39,10 +39,10 @@ _ENDS = (b"</html>", b"</testsuites>")
 _PACKAGES = ("pytest", "pytest-html", "proxmoxer", "paramiko", "pyghmi", "pytest-testinfra", "requests", "cryptography")
 
 
-class Papers:
+class RunFolder:
     """Writes and seals the run folder. Until it exists, pytest-html and JUnit write to a temporary folder."""
 
-    def __init__(self, config: pytest.Config, inventory: Inventory) -> None:
+    def __init__(self, config: pytest.Config, inventory: InventoryFile) -> None:
         self._config = config
         self._inventory = inventory
         self._withdrawn: list[tuple[str | None, object]] = []
@@ -256,7 +256,7 @@ class Papers:
             return [f"NOT TIMESTAMPED: {error}; add it later with: pveha timestamp {folder}"]
 
 
-def _findings(inventory: Inventory) -> dict[str, Any]:
+def _findings(inventory: InventoryFile) -> dict[str, Any]:
     """Return who remedies findings, and within how many seconds; None where the inventory doesn't say it."""
     organisation = inventory.model.organisation
     if organisation is None:
@@ -270,7 +270,7 @@ def reports(config: pytest.Config) -> Path:
     return config.invocation_params.dir / Path(given).expanduser() if given else config.rootpath / "reports"
 
 
-def signing_key(config: pytest.Config, inventory: Inventory, place: Path) -> Path | None:
+def signing_key(config: pytest.Config, inventory: InventoryFile, place: Path) -> Path | None:
     """Return the path of the key that signs the evidence; None if nobody signs.
 
     A key that the inventory takes from elsewhere than a file is written into ``place``.
@@ -282,7 +282,7 @@ def signing_key(config: pytest.Config, inventory: Inventory, place: Path) -> Pat
     return config.invocation_params.dir / Path(given).expanduser() if given else declared_key(inventory, place)
 
 
-def declared_key(inventory: Inventory, place: Path) -> Path | None:
+def declared_key(inventory: InventoryFile, place: Path) -> Path | None:
     """Return the path of the key that the inventory names, as ``signing_key`` does."""
     reference = inventory.model.evidence.signing_key
     if reference is None or reference.kind == "file":

@@ -15,7 +15,7 @@ from pytest_pveha.faults.safety.interlock import SiteSurvey, interlock, losses
 from pytest_pveha.faults.safety.objections.manager import BUSY
 from pytest_pveha.faults.safety.objections.survey import Terms
 from pytest_pveha.handles.rack_operator import call
-from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.ha import PASSING, nobody_moves
@@ -40,7 +40,7 @@ def _nobody_works(observer: Observer) -> Answer:
 class Guard:
     """Decides for one run whether a fault may be injected now."""
 
-    def __init__(self, inventory: Inventory, observer: Observer, permission: Permission) -> None:
+    def __init__(self, inventory: InventoryFile, observer: Observer, permission: Permission) -> None:
         self._inventory = inventory
         self._observer = observer
         self._permission = permission

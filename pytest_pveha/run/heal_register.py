@@ -7,10 +7,10 @@ from collections.abc import Callable
 
 from pytest_pveha import __version__
 from pytest_pveha.errors import Unrecorded
-from pytest_pveha.faults.safety.dead_man import Keeping
+from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.faults.safety.session import tell_fired
 from pytest_pveha.healing import supervisor
-from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.record.open_runs import OpenRuns, open_faults
 from pytest_pveha.record.operator_questions import Question, Said
@@ -22,16 +22,16 @@ class HealRegister:
 
     def __init__(
         self,
-        inventory: Inventory,
+        inventory: InventoryFile,
         runs: OpenRuns,
         journal: RunJournal,
-        keeping: Keeping,
+        dead_men: DeadMen,
         stop_asked: Callable[[], str | None],
     ) -> None:
         self._inventory = inventory
         self._runs = runs
         self._journal = journal
-        self._keeping = keeping
+        self._dead_men = dead_men
         self.stop_asked = stop_asked
         """Why the run is to end now; None while it may go on."""
         self._found: Snapshot | None = None
@@ -61,18 +61,18 @@ class HealRegister:
             assert self._found is not None
             self._kept = True
             about = {"site": self._inventory.name, "cluster": self._found.cluster, "host": socket.gethostname()}
-            self._keeping.begin({**about, "pveha": __version__, "found": self._found.to_json()})
+            self._dead_men.begin({**about, "pveha": __version__, "found": self._found.to_json()})
 
     def keep_question(self, question: Question, said: Said | None) -> bool:
         """Write a question to the operator on the nodes, if they remember this run. Return whether a majority did."""
-        return self._kept and self._keeping.asked(question, said)
+        return self._kept and self._dead_men.asked(question, said)
 
     def closed(self) -> None:
         """Clear the nodes and the register: everything is healed.
 
         If the record ends with an open fault the run stays on the register, and `pveha heal` completes the record.
         """
-        cleared = self._keeping.clear()
+        cleared = self._dead_men.clear()
         self._kept = False
         for fault, fired in cleared.items():
             tell_fired(self._journal.write, fault, fired)

@@ -5,8 +5,7 @@ from __future__ import annotations
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PreflightRefused, UnsafeTarget
 from pytest_pveha.faults.fault import Fault, Reach
-from pytest_pveha.inventory import Site as Inventory
-from pytest_pveha.inventory import consent_refusal
+from pytest_pveha.inventory import InventoryFile, consent_refusal
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.run.stop_requests import WINDOW_END, time_for_tests
 from pytest_pveha.scenario.destructive_marker import Declared
@@ -20,7 +19,7 @@ UNSAID = (
 class Permission:
     """Holds each test to its marker and to the inventory's consent. On a simulated site the marker may say nothing."""
 
-    def __init__(self, inventory: Inventory, found: Snapshot) -> None:
+    def __init__(self, inventory: InventoryFile, found: Snapshot) -> None:
         self._inventory = inventory
         self._cluster, self._nodes = found.cluster, sorted(found.nodes)
         self._declared: Declared | None = Declared()

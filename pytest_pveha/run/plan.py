@@ -17,8 +17,7 @@ from pytest_pveha.errors import UsageError
 from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.handles.site import Site
-from pytest_pveha.inventory import Site as Inventory
-from pytest_pveha.inventory import consent_refusals, node_digest
+from pytest_pveha.inventory import InventoryFile, consent_refusals, node_digest
 from pytest_pveha.observe.observer import READ
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.run.permission import UNSAID
@@ -76,7 +75,7 @@ class Resident:
 
 
 @dataclass(frozen=True, slots=True)
-class Scene:
+class PlanScene:
     """The site as a plan needs it."""
 
     cluster: str
@@ -103,14 +102,14 @@ def usual_time(declared: Declared) -> float:
     return sum(known[kind].takes for kind in declared.breaks)
 
 
-def declared_scene(inventory: Inventory) -> Scene:
+def declared_scene(inventory: InventoryFile) -> PlanScene:
     """Return the scene from the inventory alone: guests are on their preferred nodes, and roles are unknown."""
     model = inventory.model
     guests = tuple(Resident(guest.id, guest.name or "", guest.preferred_node, ha=True) for guest in model.guests)
-    return Scene(model.cluster.name, tuple(model.nodes), guests, connected=False)
+    return PlanScene(model.cluster.name, tuple(model.nodes), guests, connected=False)
 
 
-def live_scene(site: Site) -> Scene:
+def live_scene(site: Site) -> PlanScene:
     """Read the scene from the live site.
 
     Raises:
@@ -128,7 +127,7 @@ def live_scene(site: Site) -> Scene:
         for sid, service in manager.services.items()
         if sid not in rows and service.state == "started"
     ]
-    return Scene(
+    return PlanScene(
         membership.cluster,
         tuple(sorted(membership.online)),
         tuple(sorted(guests, key=lambda guest: guest.id)),
@@ -138,7 +137,7 @@ def live_scene(site: Site) -> Scene:
     )
 
 
-def found_scene(inventory: Inventory, found: Snapshot) -> Scene:
+def found_scene(inventory: InventoryFile, found: Snapshot) -> PlanScene:
     """Return the scene from a run's first snapshot. Roles stay open: each test binds them when it begins."""
     names = {guest.id: guest.name or "" for guest in inventory.model.guests}
     placed = {sid: status.partition("@") for sid, status in found.guests.items()}
@@ -147,10 +146,12 @@ def found_scene(inventory: Inventory, found: Snapshot) -> Scene:
         for sid, (status, _, node) in sorted(placed.items())
         if status == "running"
     )
-    return Scene(found.cluster, tuple(sorted(found.nodes)), guests, connected=True)
+    return PlanScene(found.cluster, tuple(sorted(found.nodes)), guests, connected=True)
 
 
-def plan(inventory: Inventory, scene: Scene, scope: str, subjects: Sequence[Subject], **rest: object) -> Document:
+def plan(
+    inventory: InventoryFile, scene: PlanScene, scope: str, subjects: Sequence[Subject], **rest: object
+) -> Document:
     """Return the plan of these tests, in their order.
 
     Args:
@@ -187,7 +188,7 @@ def plan(inventory: Inventory, scene: Scene, scope: str, subjects: Sequence[Subj
     }
 
 
-def _tests(inventory: Inventory, scene: Scene, subjects: Sequence[Subject]) -> Iterator[Document]:
+def _tests(inventory: InventoryFile, scene: PlanScene, subjects: Sequence[Subject]) -> Iterator[Document]:
     settled = scene.master  # the master that is known; it moves when it is lost
     cast = Cast()
     events: dict[str, list[str]] = {}
@@ -238,7 +239,7 @@ def _takes_down(declared: Declared) -> bool:
     return not faults or any(fault.may_reset or fault.family in ("power", "maintenance") for fault in faults)
 
 
-def _targets(inventory: Inventory, scene: Scene, master: str | None, subject: Subject, hits: Hits) -> list[str]:
+def _targets(inventory: InventoryFile, scene: PlanScene, master: str | None, subject: Subject, hits: Hits) -> list[str]:
     """Return the test's target, or all candidates if it isn't known yet."""
     nodes = list(inventory.model.nodes)
     if subject.role is not None and master is not None:
@@ -262,7 +263,7 @@ def _targets(inventory: Inventory, scene: Scene, master: str | None, subject: Su
     return nodes
 
 
-def _rooms(inventory: Inventory) -> dict[str, list[str]]:
+def _rooms(inventory: InventoryFile) -> dict[str, list[str]]:
     """The nodes of each room that the inventory names."""
     rooms: dict[str, list[str]] = {}
     for name, node in inventory.model.nodes.items():
@@ -271,7 +272,7 @@ def _rooms(inventory: Inventory) -> dict[str, list[str]]:
     return rooms
 
 
-def _down(inventory: Inventory, scene: Scene, target: str) -> list[Document]:
+def _down(inventory: InventoryFile, scene: PlanScene, target: str) -> list[Document]:
     """Return the guests that go down with the target, which is a node or a guest."""
     permitted, consent = inventory.permitted, inventory.model.consent
     never = consent.never_touch.guests if consent is not None else ()
@@ -296,7 +297,7 @@ def guests_down(document: Document, test: Document, target: str) -> list[Documen
     return guests
 
 
-def refusals(document: Document, inventory: Inventory, now: datetime) -> dict[str, list[str]]:
+def refusals(document: Document, inventory: InventoryFile, now: datetime) -> dict[str, list[str]]:
     """Return for each destructive test why the consent refuses it now. An empty list means that it is granted."""
     return {
         test["id"]: list(dict.fromkeys(_refused(document, inventory, test, now)))
@@ -305,7 +306,7 @@ def refusals(document: Document, inventory: Inventory, now: datetime) -> dict[st
     }
 
 
-def _refused(document: Document, inventory: Inventory, test: Document, now: datetime) -> Iterator[str]:
+def _refused(document: Document, inventory: InventoryFile, test: Document, now: datetime) -> Iterator[str]:
     if not test["breaks"] and not inventory.simulated:
         yield f"{inventory.path}: {UNSAID}"
     for target in test["targets"]:

@@ -9,13 +9,13 @@ from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import UsageError
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.site import Site
-from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.record.lease import Lease
 from pytest_pveha.sim_client.process import attach, start
 
 
 @contextmanager
-def visited(inventory: Inventory, *, begin: bool = True) -> Iterator[Site]:
+def visited(inventory: InventoryFile, *, begin: bool = True) -> Iterator[Site]:
     """While open, the site can be read. A simulated site runs meanwhile.
 
     Args:

@@ -23,10 +23,10 @@ from pytest_pveha.errors import (
     Unrecorded,
     UnsafeTarget,
 )
-from pytest_pveha.faults.safety.dead_man import Keeping
+from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.site import Site
-from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.verdict import Verdict
 from pytest_pveha.observe.answer import yes
 from pytest_pveha.observe.condition import ask, wait_until
@@ -41,12 +41,12 @@ from pytest_pveha.observe.state.snapshot import (
     Snapshot,
     by_others,
     differences,
-    patiently,
     surroundings,
     take,
+    take_with_retries,
     with_settings,
 )
-from pytest_pveha.readiness.check import Finding
+from pytest_pveha.readiness.check import CheckResult
 from pytest_pveha.readiness.checks import run_checks
 from pytest_pveha.record.healer import take as take_lease
 from pytest_pveha.record.journal import BY_OTHERS
@@ -61,7 +61,7 @@ from pytest_pveha.run.permission import Permission
 from pytest_pveha.run.run_journal import RunJournal
 from pytest_pveha.run.run_plan import Plan
 from pytest_pveha.run.stop_requests import StopRequests
-from pytest_pveha.scenario.as_before import AsBefore
+from pytest_pveha.scenario.as_before import Baseline
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.events import Event, Happening
 from pytest_pveha.scenario.objectives import Objectives, as_json
@@ -82,7 +82,7 @@ class Run:
 
     def __init__(
         self,
-        inventory: Inventory,
+        inventory: InventoryFile,
         reports: Path,
         tell: Callable[[str, str], None],
         terminal: Terminal | None = None,
@@ -98,9 +98,9 @@ class Run:
         self._journal: RunJournal | None = None
         self._register: HealRegister | None = None
         self._hold: ClusterHold | None = None
-        self._gate: list[Finding] | None = None
+        self._gate: list[CheckResult] | None = None
         self._addresses: Addresses | None = None
-        self._as_before: AsBefore | None = None
+        self._as_before: Baseline | None = None
         self._scenario: Scenario | None = None
         self.events: dict[str, Happening] = {}
         """The events of this run by id."""
@@ -143,7 +143,7 @@ class Run:
                 f"be broken. Type: pveha heal --inventory {self.declared.path}"
             )
 
-    def _enter(self) -> tuple[Clock, Inventory]:
+    def _enter(self) -> tuple[Clock, InventoryFile]:
         if not self.declared.simulated:
             return LiveClock(), self.declared
         self._embedded = start_or_attach(self.declared)
@@ -154,10 +154,10 @@ class Run:
         self._journal = journal = RunJournal(self._reports / self.declared.name, self.id, self.clock)
         self.folder = journal.folder
         self.began = self.clock.now()
-        self._keeping = Keeping(self.site, self.id)
+        self._dead_men = DeadMen(self.site, self.id)
         self._stop_requests = StopRequests(self.declared, self._lease, self.site, self.id)
         self._hold = ClusterHold(self.declared, self.site, self.id)
-        self._register = HealRegister(self.declared, self._runs, journal, self._keeping, self.stop_asked)
+        self._register = HealRegister(self.declared, self._runs, journal, self._dead_men, self.stop_asked)
         contact = Contact(Desk(self.id), self._terminal, self.stop_asked, self._register.keep_question)
         self.observer = Observer(self.site, journal.write, self.tell, contact=contact, tested=plan.history.ended)
         self.tell("looking at the site", "")
@@ -245,7 +245,7 @@ class Run:
 
     # --- tests -------------------------------------------------------------------------------------------------
 
-    def gate(self) -> list[Finding]:
+    def gate(self) -> list[CheckResult]:
         """Run the readiness checks, once a run, before the first destructive test."""
         if self._gate is None:
             journal = self.journal
@@ -309,13 +309,13 @@ class Run:
             self._look_again()
             places = sorted(self.found.guests.items())
             running = {sid: place.partition("@")[2] for sid, place in places if place.startswith("running@")}
-            self._as_before = AsBefore(self.observer, running)
+            self._as_before = Baseline(self.observer, running)
             self._addresses = Addresses(self.observer, running)
         self._permission.refuse_late(takes)  # the gate may have taken minutes
 
     def _look_again(self) -> None:
         """If others have moved anything since the run began, the site counts as found as it is now."""
-        now = patiently(self.observer)
+        now = take_with_retries(self.observer)
         if differences(self.found, now) or by_others(self.found, now):
             self._see(with_settings(self.observer, now))
             self.journal.write("snapshot", {"as": "found", "site": self.found.to_json()})
@@ -348,10 +348,10 @@ class Run:
         self._scenario = Scenario(
             self.observer,
             found=self._found_by_test,
-            before=patiently(self.observer),
+            before=take_with_retries(self.observer),
             objectives=objectives,
             register=self.register,
-            keeping=self._keeping,
+            dead_men=self._dead_men,
             guard=self.guard,
             seed=simulator.seed if simulator else 1,
             as_before=self._as_before,
@@ -430,7 +430,7 @@ class Run:
         with contextlib.suppress(PvehaError), self.clock.shielded():
             in_order = self._as_before is not None and exit_reason == "finished" and not self.over
             ready, news = self._as_before.checks.at_the_end(patient=in_order) if self._as_before else (yes(""), yes(""))
-            left = with_settings(self.observer, patiently(self.observer))
+            left = with_settings(self.observer, take_with_retries(self.observer))
             requested = self.observer.requested
             meant = as_people_left_it(self.observer, self.found, left)
             meant = replace(meant, settings=settings_as_left(self.observer, self.found, left.settings))

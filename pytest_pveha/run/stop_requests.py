@@ -6,7 +6,7 @@ from pytest_pveha.clock import Deadline, LiveClock
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.safety.dead_man import STOP, STORE
 from pytest_pveha.handles.site import Site
-from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.record.lease import Lease
 
 ASK_NODES = 5.0
@@ -19,7 +19,7 @@ WINDOW_END = 300.0
 """Seconds before the consent's window closes at which the run heals what is broken, and ends."""
 
 
-def time_for_tests(inventory: Inventory) -> float | None:
+def time_for_tests(inventory: InventoryFile) -> float | None:
     """Return the seconds that the consent's window still has for tests; None if the site needs or has no consent."""
     consent = inventory.model.consent
     if consent is None or inventory.simulated:
@@ -30,7 +30,7 @@ def time_for_tests(inventory: Inventory) -> float | None:
 class StopRequests:
     """Looks for ``pveha stop``, typed on this machine or on another controller, and at the consent's window."""
 
-    def __init__(self, inventory: Inventory, lease: Lease, site: Site, run: str) -> None:
+    def __init__(self, inventory: InventoryFile, lease: Lease, site: Site, run: str) -> None:
         self._inventory = inventory
         self._lease = lease
         self._site = site

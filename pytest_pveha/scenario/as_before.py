@@ -13,7 +13,7 @@ from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import same_guest
 from pytest_pveha.observe.state.snapshot import Snapshot
-from pytest_pveha.readiness.again import EVERY, Again
+from pytest_pveha.readiness.again import EVERY, RepeatedChecks
 from pytest_pveha.scenario.returned_nodes import SameNodes
 
 STARTS = 120.0
@@ -23,13 +23,13 @@ BOOTS = 600.0
 """The same if one of them has no probe, so that nobody has waited for its boot yet."""
 
 
-class AsBefore:
+class Baseline:
     """The readiness checks that passed, the sizes of the nodes, and the marks of the guests."""
 
     def __init__(self, observer: Observer, running: Iterable[str] = ()) -> None:
         """Ask the site. ``running`` are all guests that run; of VMs outside the inventory only the agent is asked."""
         self._observer = observer
-        self.checks = Again(observer)
+        self.checks = RepeatedChecks(observer)
         self.nodes = SameNodes(observer)
         named = observer.site.guests
         others = [sid for sid in running if sid.startswith("vm:") and sid not in named.sids]

@@ -11,7 +11,7 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import CantTell, HarmSeen, NotMet, SiteError, WrongMachine
 from pytest_pveha.faults.fault import Fault, Reach
 from pytest_pveha.faults.process import ServiceStopped
-from pytest_pveha.faults.safety.dead_man import Keeping
+from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.faults.safety.interlock import SiteSurvey
 from pytest_pveha.faults.safety.session import Session
 from pytest_pveha.faults.verbs import TRIAL_GRACE, TRIAL_LIMIT
@@ -93,14 +93,14 @@ class Injection:
         observer: Observer,
         watch: Watch,
         session: Session,
-        keeping: Keeping,
+        dead_men: DeadMen,
         guard: Guarding,
         before_heal: Callable[[], None] = lambda: None,
     ) -> None:
         self._observer = observer
         self._watch = watch
         self._session = session
-        self._keeping = keeping
+        self._dead_men = dead_men
         self._guard = guard
         self._before_heal = before_heal
         self._count = 0
@@ -116,7 +116,7 @@ class Injection:
         """While open, the fault is in force; see ``faults.safety.session``."""
         self._count += 1
         name, victims = f"{request.kind}-{self._count}", request.victims
-        fault = request.make(self._keeping.tag(name))
+        fault = request.make(self._dead_men.tag(name))
         for victim in victims:
             self._guard.allow(fault, victim)
         observer, standing = self._observer, self._session.standing
@@ -175,7 +175,7 @@ class Injection:
         observer = self._observer
         site, clock = observer.site, observer.site.clock
         standing = self._session.standing
-        fault = make(self._keeping.tag(name))
+        fault = make(self._dead_men.tag(name))
         begin = clock.now().mono
         gone = frozenset[str]().union(*(reach.nodes for reach in standing))
         manager = site.cluster.manager(clock.deadline(READ))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.registry import HasSid
 
 
@@ -40,7 +40,7 @@ class Live(Objective):
 class Objectives:
     """The objectives of one scenario."""
 
-    def __init__(self, inventory: Inventory, scenario: str) -> None:
+    def __init__(self, inventory: InventoryFile, scenario: str) -> None:
         block = inventory.model.objectives
         tiers = {name: block.tier(name, scenario) for name in block.tiers}
         self.rto = Objective("rto", {name: tier.rto for name, tier in tiers.items()})
@@ -62,7 +62,7 @@ class Objectives:
         self.restore_rpo = Objective("restore_rpo", {name: tier.restore_rpo or oldest for name, tier in tiers.items()})
 
 
-def as_json(inventory: Inventory) -> dict[str, object]:
+def as_json(inventory: InventoryFile) -> dict[str, object]:
     """Return the objectives for the journal, in seconds."""
     block = inventory.model.objectives
     return {

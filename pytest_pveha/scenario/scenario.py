@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import CantTell, EvidenceError, HealFailed, NotMet, NotThere, SiteError
 from pytest_pveha.faults.fault import Fault
-from pytest_pveha.faults.safety.dead_man import GRACE, Keeping
+from pytest_pveha.faults.safety.dead_man import GRACE, DeadMen
 from pytest_pveha.faults.safety.session import Register, Session
 from pytest_pveha.handles import corosync
 from pytest_pveha.handles.guest import Guest, Guests, Nodes
@@ -31,12 +31,12 @@ from pytest_pveha.observe.reachable import answering
 from pytest_pveha.observe.room_latency import measure
 from pytest_pveha.observe.state.addresses import Addresses
 from pytest_pveha.observe.state.snapshot import Snapshot
-from pytest_pveha.observe.watchers.canary_writes import Ledger
+from pytest_pveha.observe.watchers.canary_writes import CanaryWrites
 from pytest_pveha.observe.watchers.ceph_witness import CephWitness
 from pytest_pveha.observe.watchers.guest_ends import note_guest_ends
 from pytest_pveha.observe.watchers.witness import Witness
 from pytest_pveha.readiness.check import Check
-from pytest_pveha.scenario.as_before import AsBefore
+from pytest_pveha.scenario.as_before import Baseline
 from pytest_pveha.scenario.claims import Claims
 from pytest_pveha.scenario.injection import FaultRequest, Guarding, Injection
 from pytest_pveha.scenario.objectives import WITHOUT_QUORUM, Objective, Objectives
@@ -60,10 +60,10 @@ class Scenario:
         before: Snapshot,
         objectives: Objectives,
         register: Register,
-        keeping: Keeping,
+        dead_men: DeadMen,
         guard: Guarding,
         seed: int,
-        as_before: AsBefore | None = None,
+        as_before: Baseline | None = None,
         addresses: Addresses | None = None,
         keep_going: bool = False,
     ) -> None:
@@ -88,9 +88,9 @@ class Scenario:
         self._as_before = as_before
         self._keep_going = keep_going
         self._left_changed = False
-        self._session = Session(observer, register, keeping)
-        self._watch = Watch(observer, keeping.run, before, objectives, addresses)
-        self._injection = Injection(observer, self._watch, self._session, keeping, guard, self._examine_guests)
+        self._session = Session(observer, register, dead_men)
+        self._watch = Watch(observer, dead_men.run, before, objectives, addresses)
+        self._injection = Injection(observer, self._watch, self._session, dead_men, guard, self._examine_guests)
         self._not_the_same: dict[str, Answer] = {}
         self._claims = Claims(observer, begin=self.before_claims)
         self._held = ExitStack()
@@ -108,7 +108,7 @@ class Scenario:
         return Nodes(node for node in nodes if node.name not in taken or answering(self._clock, node.addresses))
 
     @property
-    def ledger(self) -> Ledger:
+    def ledger(self) -> CanaryWrites:
         """What the canaries write."""
         return self._watch.ledger
 

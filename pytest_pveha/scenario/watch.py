@@ -21,12 +21,12 @@ from pytest_pveha.observe.audits import CLUSTER
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.state.addresses import Addresses
 from pytest_pveha.observe.state.snapshot import Snapshot
-from pytest_pveha.observe.watchers.canary_writes import Ledger
+from pytest_pveha.observe.watchers.canary_writes import CanaryWrites
 from pytest_pveha.observe.watchers.ceph_witness import CephWitness
 from pytest_pveha.observe.watchers.cluster_tasks import ClusterTasks, work_under_way
 from pytest_pveha.observe.watchers.guest_processes import guest_processes
 from pytest_pveha.observe.watchers.registry import Watchers, named
-from pytest_pveha.observe.watchers.sampler import Probe
+from pytest_pveha.observe.watchers.sampler import PortTarget
 from pytest_pveha.observe.watchers.sampler_process import sampler
 from pytest_pveha.observe.watchers.slow_probes import SlowProbes, slow_probes
 from pytest_pveha.observe.watchers.vm_counters import vm_counters
@@ -84,7 +84,7 @@ class Watch:
         self._writing_since: int | None = None
         """When the last canary that the test watches began to write (mono ns)."""
         self._depth = 0
-        self.ledger = Ledger(observer, run)
+        self.ledger = CanaryWrites(observer, run)
         """What the canaries write."""
         observer.guest_answers.begin(self._sampler, self._slow_probes)
 
@@ -94,7 +94,7 @@ class Watch:
         Raises:
             UsageError: a guest has no probe in the inventory.
         """
-        probes: list[Probe] = []
+        probes: list[PortTarget] = []
         guests: list[Guest] = []
         for subject in subjects:
             if isinstance(subject, Guest | Guests):
@@ -324,17 +324,19 @@ class Watch:
         self._observer.guest_answers.end()
 
 
-def _guest_probes(guest: Guest) -> list[Probe]:
+def _guest_probes(guest: Guest) -> list[PortTarget]:
     if not guest.probes and not guest.asked_slowly:
         raise UsageError(f"guest {guest.sid} has no probe in the inventory; add one under guests.probes")
     if len(guest.probes) == 1:
-        return [Probe(f"tcp:{guest.sid}", guest.sid, guest.probes[0].target, guest.probes[0].port)]
+        return [PortTarget(f"tcp:{guest.sid}", guest.sid, guest.probes[0].target, guest.probes[0].port)]
     return [
-        Probe(f"tcp:{guest.sid}:{number}", guest.sid, probe.target, probe.port)
+        PortTarget(f"tcp:{guest.sid}:{number}", guest.sid, probe.target, probe.port)
         for number, probe in enumerate(guest.probes, 1)
     ]
 
 
-def _node_probes(node: Node) -> list[Probe]:
+def _node_probes(node: Node) -> list[PortTarget]:
     """Probe the node's API port once a second: often enough to see its death, and seldom enough for its log."""
-    return [Probe(f"node:{node.name}", f"node:{node.name}", host, port, slow=True) for host, port in node.addresses[:1]]
+    return [
+        PortTarget(f"node:{node.name}", f"node:{node.name}", host, port, slow=True) for host, port in node.addresses[:1]
+    ]

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.rooms import third_room
 from pytest_pveha.selection.targets import corosync_links, feeds, names_switches, only_ring_switch, switches
 
@@ -18,7 +18,7 @@ WORDS = (
 """The arguments of the marker ``needs``."""
 
 
-def not_applicable(item: pytest.Item, inventory: Inventory) -> str | None:
+def not_applicable(item: pytest.Item, inventory: InventoryFile) -> str | None:
     """Return why the test does not apply to the inventory's site; None if it does.
 
     Raises:
@@ -49,7 +49,7 @@ def _refuse_unknown(item: pytest.Item) -> None:
             )
 
 
-def unprovable(item: pytest.Item, inventory: Inventory) -> str | None:
+def unprovable(item: pytest.Item, inventory: InventoryFile) -> str | None:
     """Return which redundancy the site lacks so that it can't pass the test; None if it lacks none.
 
     Such a test is reported as not proven: without the redundancy, the site doesn't survive what the test would break.
@@ -67,7 +67,7 @@ def unprovable(item: pytest.Item, inventory: Inventory) -> str | None:
     return missing
 
 
-def _no_second_link(inventory: Inventory) -> str | None:
+def _no_second_link(inventory: InventoryFile) -> str | None:
     links = corosync_links(inventory)
     where = "simulator.links" if inventory.simulated else "networks"
     if not links:
@@ -85,7 +85,7 @@ def _no_second_link(inventory: Inventory) -> str | None:
     return None
 
 
-def _missing(item: pytest.Item, needs: dict[str, Any], inventory: Inventory) -> str | None:
+def _missing(item: pytest.Item, needs: dict[str, Any], inventory: InventoryFile) -> str | None:
     """Return the first of these needs that the inventory does not meet; None if it meets all."""
     if (nodes := needs.get("nodes")) is not None and len(inventory.model.nodes) < nodes:
         return f"it needs {nodes} nodes, the inventory has {len(inventory.model.nodes)}"
@@ -138,7 +138,7 @@ def _missing(item: pytest.Item, needs: dict[str, Any], inventory: Inventory) -> 
     return None
 
 
-def _unmanned(item: pytest.Item, inventory: Inventory) -> str:
+def _unmanned(item: pytest.Item, inventory: InventoryFile) -> str:
     """Return the reason to skip the test if its switch has no operator; otherwise an empty string."""
     callspec = getattr(item, "callspec", None)
     given = callspec.params.get("switch") if callspec is not None else None
@@ -151,13 +151,13 @@ def _unmanned(item: pytest.Item, inventory: Inventory) -> str:
     return f"the inventory names nobody who takes it off the network (switches.{name or 'NAME'}.operator)"
 
 
-def _no_pbs(inventory: Inventory) -> bool:
+def _no_pbs(inventory: InventoryFile) -> bool:
     """Return whether the inventory lacks the access to a backup server. A simulated site supplies it."""
     model = inventory.model
     return model.simulator is None and (model.backup is None or model.backup.pbs is None)
 
 
-def _short(inventory: Inventory, losses: int) -> str:
+def _short(inventory: InventoryFile, losses: int) -> str:
     """Return why the cluster would lose quorum with so many nodes; empty if it would stay quorate.
 
     Each node has one vote. A quorum device has one with ffsplit, and one less than all nodes together with lms
@@ -172,7 +172,7 @@ def _short(inventory: Inventory, losses: int) -> str:
     return f"of {votes} votes the loss of {lost} leaves {left}, and quorum takes {quorum}: it would not survive"
 
 
-def _rooms(inventory: Inventory) -> int:
+def _rooms(inventory: InventoryFile) -> int:
     """Return the number of rooms with nodes, without the room of a tiebreaker node.
 
     Returns 0 if each node has a room of its own, or if a node names no room.
@@ -183,14 +183,14 @@ def _rooms(inventory: Inventory) -> int:
     return len(rooms) - bool(_tiebreaker_node(inventory))
 
 
-def _by_room(inventory: Inventory) -> dict[str | None, list[str]]:
+def _by_room(inventory: InventoryFile) -> dict[str | None, list[str]]:
     rooms: dict[str | None, list[str]] = {}
     for name, node in inventory.model.nodes.items():
         rooms.setdefault(node.room, []).append(name)
     return rooms
 
 
-def _tiebreaker_node(inventory: Inventory) -> bool:
+def _tiebreaker_node(inventory: InventoryFile) -> bool:
     """Return whether a node that stands alone in a third room is the tiebreaker."""
     named = {room: nodes for room, nodes in _by_room(inventory).items() if room is not None}
     return inventory.model.quorum_device is None and bool(third_room(named))

@@ -11,7 +11,7 @@ import pytest
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import UsageError
-from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.events import EVENTS, Event
 from pytest_pveha.scenario.roles import LED
@@ -21,7 +21,7 @@ from pytest_pveha.selection.waivers import waives
 FIXTURES = frozenset({"pytest_pveha.hooks.fixtures", "pytest_pveha.hooks.released_fixtures"})
 """The modules of our fixtures. A test that uses one of these fixtures is a suite test."""
 
-INVENTORY = pytest.StashKey[Inventory]()
+INVENTORY = pytest.StashKey[InventoryFile]()
 """On pytest's config: the inventory of this session."""
 
 LOST = frozenset({"lost", "residents"})
@@ -35,7 +35,7 @@ _KEPT = pytest.StashKey["SuiteTest | None"]()
 class SuiteTest:
     """What one suite test breaks, whom it hits, and whether it applies and counts on this site."""
 
-    def __init__(self, item: pytest.Item, inventory: Inventory) -> None:
+    def __init__(self, item: pytest.Item, inventory: InventoryFile) -> None:
         self.item = item
         self._inventory = inventory
         self.params: Mapping[str, Any] = getattr(getattr(item, "callspec", None), "params", {})

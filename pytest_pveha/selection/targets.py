@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.inventory import InventoryFile
 
 ROLES = ("other", "crm-master")
 """The roles of a test without the marker ``roles``.
@@ -20,7 +20,7 @@ PARAMETRISED = ("victim", "minority", "room", "node", "guest", "link", "feed", "
 """The fixtures that name a target, in the order in which an id lists them."""
 
 
-def targets(inventory: Inventory, scope: str, roles: Sequence[str]) -> dict[str, list[str]]:
+def targets(inventory: InventoryFile, scope: str, roles: Sequence[str]) -> dict[str, list[str]]:
     """Return the ids that each parametrised fixture gets in this scope. A site without HA has no CRM master."""
     if "each" in roles:
         roles = ROLES if scope == "all" else ("other",)
@@ -87,14 +87,14 @@ def minorities(nodes: int, others: list[str], roles: Sequence[str]) -> list[str]
     return [side for side in sides if side.startswith(tuple(roles))]
 
 
-def feeds(inventory: Inventory) -> list[str]:
+def feeds(inventory: InventoryFile) -> list[str]:
     """Return the feeds that are the only one of some nodes, but not of all: the cluster can survive their loss."""
     nodes = inventory.model.nodes.values()
     names = dict.fromkeys(feed for node in nodes for feed in node.feed)
     return [feed for feed in names if 0 < sum(node.feed == (feed,) for node in nodes) < len(nodes)]
 
 
-def switches(inventory: Inventory) -> list[str]:
+def switches(inventory: InventoryFile) -> list[str]:
     """Return the switches that are the only path of a corosync link or to the quorum device."""
     names = [
         network.switch[0]
@@ -105,28 +105,28 @@ def switches(inventory: Inventory) -> list[str]:
     return list(dict.fromkeys([*names, *([device.switch] if device and device.switch else [])]))
 
 
-def names_switches(inventory: Inventory) -> bool:
+def names_switches(inventory: InventoryFile) -> bool:
     """Return whether the inventory names a switch that corosync or the quorum device needs."""
     networks, device = inventory.model.networks, inventory.model.quorum_device
     rings = [network for name, network in networks.items() if str(name).startswith("corosync")]
     return any(network.switch for network in rings) or bool(device and device.switch)
 
 
-def corosync_links(inventory: Inventory) -> int:
+def corosync_links(inventory: InventoryFile) -> int:
     """Return the number of corosync links: that of the simulated site, or of the links that ``networks`` names."""
     if inventory.model.simulator is not None:
         return inventory.model.simulator.links
     return sum(str(name).startswith("corosync") for name in inventory.model.networks)
 
 
-def only_ring_switch(inventory: Inventory) -> str:
+def only_ring_switch(inventory: InventoryFile) -> str:
     """Return the switch that alone carries every corosync link; empty if there is none, or a link names no switch."""
     over = {network.switch for name, network in inventory.model.networks.items() if str(name).startswith("corosync")}
     alone = over.pop() if len(over) == 1 else ()
     return alone[0] if len(alone) == 1 else ""
 
 
-def left_out(inventory: Inventory, scope: str) -> list[str]:
+def left_out(inventory: InventoryFile, scope: str) -> list[str]:
     """Return the targets that this scope leaves out, such as ``node pve2``."""
     every, taken = targets(inventory, "all", ROLES), targets(inventory, scope, ROLES)
     return [

@@ -7,7 +7,7 @@ from datetime import date
 from difflib import get_close_matches
 
 from pytest_pveha.errors import InventoryError
-from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.workload import Waiver
 
 _PACKAGE = "pytest_pveha/"
@@ -20,14 +20,14 @@ def waives(waiver: Waiver, test: str) -> bool:
     return name in (test, test.partition("[")[0])
 
 
-def expired(inventory: Inventory, today: date) -> Iterator[str]:
+def expired(inventory: InventoryFile, today: date) -> Iterator[str]:
     """Yield a line for each waiver that no longer applies."""
     for waiver in inventory.model.waivers:
         if waiver.expires < today:
             yield f"the waiver for {waiver.test} expired on {waiver.expires.isoformat()}, so this test runs and counts"
 
 
-def without_test(inventory: Inventory, tests: Collection[str], today: date) -> list[int]:
+def without_test(inventory: InventoryFile, tests: Collection[str], today: date) -> list[int]:
     """Return the places of the active waivers that name none of these tests."""
     return [
         place
@@ -36,7 +36,7 @@ def without_test(inventory: Inventory, tests: Collection[str], today: date) -> l
     ]
 
 
-def refusal(inventory: Inventory, place: int, tests: Collection[str]) -> InventoryError:
+def refusal(inventory: InventoryFile, place: int, tests: Collection[str]) -> InventoryError:
     """Return the error for a waiver that names no test, with the closest one."""
     name = inventory.model.waivers[place].test
     plain = sorted({test.partition("[")[0] for test in tests})

@@ -20,8 +20,7 @@ from pathlib import Path
 from typing import Any
 
 from pytest_pveha.errors import SiteError, UsageError
-from pytest_pveha.inventory import Site as Inventory
-from pytest_pveha.inventory import simulator_spec
+from pytest_pveha.inventory import InventoryFile, simulator_spec
 from pytest_pveha.inventory.hardware import Operator, Switch
 from pytest_pveha.inventory.rules import named_switches
 from pytest_pveha.inventory.simulated import speaks_tls
@@ -38,7 +37,7 @@ class Embedded:
     """A running simulated site: its runtime directory, and the inventory completed with its addresses."""
 
     runtime: Path
-    inventory: Inventory
+    inventory: InventoryFile
     pid: int
     epoch_utc: int
     found: bool
@@ -63,14 +62,14 @@ class Embedded:
         stop_site(self.runtime / "baton")
 
 
-def runtime_directory(inventory: Inventory, environ: Mapping[str, str] = os.environ) -> Path:
+def runtime_directory(inventory: InventoryFile, environ: Mapping[str, str] = os.environ) -> Path:
     """Return the directory of this inventory's site while it runs."""
     base = environ.get("PVEHA_RUNTIME") or environ.get("XDG_RUNTIME_DIR") or tempfile.gettempdir()
     # short, because the path of a Unix socket may have at most 107 bytes
     return Path(base) / f"pveha-{os.getuid()}" / f"{inventory.name[:24]}-{inventory.digest}"
 
 
-def attach(inventory: Inventory) -> Embedded | None:
+def attach(inventory: InventoryFile) -> Embedded | None:
     """Return the running site of this inventory, if there is one."""
     runtime = runtime_directory(inventory)
     try:
@@ -81,12 +80,12 @@ def attach(inventory: Inventory) -> Embedded | None:
     return _completed(inventory, runtime, described, found=True)
 
 
-def start_or_attach(inventory: Inventory, *, speed: float | None = None) -> Embedded:
+def start_or_attach(inventory: InventoryFile, *, speed: float | None = None) -> Embedded:
     """Return the running site of this inventory; start it if needed."""
     return attach(inventory) or start(inventory, speed=speed)
 
 
-def start(inventory: Inventory, *, speed: float | None = None) -> Embedded:
+def start(inventory: InventoryFile, *, speed: float | None = None) -> Embedded:
     """Start a new site of this inventory, with every port listening.
 
     Raises:
@@ -141,7 +140,7 @@ def _fresh(runtime: Path) -> None:
         raise UsageError(f"{runtime}: cannot be made ({error.strerror}); set PVEHA_RUNTIME") from error
 
 
-def _completed(inventory: Inventory, runtime: Path, described: dict[str, Any], *, found: bool) -> Embedded:
+def _completed(inventory: InventoryFile, runtime: Path, described: dict[str, Any], *, found: bool) -> Embedded:
     """Fill the site's addresses and credentials into the inventory."""
     host = "127.0.0.1"
     nodes = {
@@ -184,7 +183,7 @@ def _completed(inventory: Inventory, runtime: Path, described: dict[str, Any], *
     return Embedded(runtime, supplied, described["pid"], described["epoch_utc"], found, described["paced"])
 
 
-def _probes(inventory: Inventory, named: Sequence[Probe], ports: Sequence[int]) -> list[dict[str, Any]]:
+def _probes(inventory: InventoryFile, named: Sequence[Probe], ports: Sequence[int]) -> list[dict[str, Any]]:
     """Return a guest's probes, with the ports of the simulated guest. The simulator doesn't answer pings."""
     served = [probe for probe in named if probe.tcp or probe.http]
     probes: list[dict[str, Any]] = [
@@ -222,7 +221,7 @@ def _pdu(node: str, runtime: Path) -> dict[str, Any]:
     return {**verbs, "from_nodes": from_nodes}
 
 
-def _operator(inventory: Inventory, named: Operator | None, place: str, runtime: Path) -> dict[str, Any]:
+def _operator(inventory: InventoryFile, named: Operator | None, place: str, runtime: Path) -> dict[str, Any]:
     """Return the simulated operator of that node or switch and the command that pages them, if there is one."""
     if inventory.model.simulator is None or inventory.model.simulator.operator is None:
         return {}
@@ -237,19 +236,19 @@ def _program(name: str, runtime: Path, node: str) -> list[str]:
     return ["env", f"PYTHONPATH={package}", *command]
 
 
-def _plays_bmc(inventory: Inventory, node: str) -> bool:
+def _plays_bmc(inventory: InventoryFile, node: str) -> bool:
     """Whether the simulator plays that node's BMC; it plays none of a site's own driver."""
     block = inventory.model.nodes[node]
     return block.bmc.simulated if block.bmc is not None else not (block.pdu or block.operator)
 
 
-def _plays_pdu(inventory: Inventory, node: str) -> bool:
+def _plays_pdu(inventory: InventoryFile, node: str) -> bool:
     """Whether the simulator supplies the commands that switch that node's outlets."""
     simulator, pdu = inventory.model.simulator, inventory.model.nodes[node].pdu
     return simulator is not None and simulator.pdus and (pdu is None or pdu.simulated)
 
 
-def _bmc(inventory: Inventory, node: str, port: int, described: Mapping[str, Any], runtime: Path) -> dict[str, Any]:
+def _bmc(inventory: InventoryFile, node: str, port: int, described: Mapping[str, Any], runtime: Path) -> dict[str, Any]:
     """Return that node's BMC block, for the driver that the inventory names."""
     block = inventory.model.nodes[node].bmc
     redfish = block is not None and block.driver == "redfish"

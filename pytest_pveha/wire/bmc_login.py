@@ -27,7 +27,7 @@ class LoginRefused(AuthRefused):
     """The BMC refuses this user or password, or did so before and wasn't asked again."""
 
 
-class Refusals:
+class RefusedLogins:
     """The logins that the BMCs of a site refused, shared by all clients and threads."""
 
     def __init__(self, clock: Clock) -> None:
@@ -68,7 +68,9 @@ class Login:
         password: called at each login; the result is kept nowhere.
     """
 
-    def __init__(self, address: str, port: int, user: str, password: Callable[[], str], refusals: Refusals) -> None:
+    def __init__(
+        self, address: str, port: int, user: str, password: Callable[[], str], refusals: RefusedLogins
+    ) -> None:
         self.user = user
         self._where = f"{address}\0{port}\0{user}"
         self._ask = password

@@ -27,7 +27,7 @@ from pytest_pveha.wire.tcp import Address, Hold
 from pytest_pveha.wire.tls import Trust, open_tls
 
 
-class Line:
+class KeptConnection:
     """The connection of one thread to one server: at most one is kept, for one call at a time."""
 
     def __init__(self, address: Address, trust: Trust, context: ssl.SSLContext) -> None:
@@ -80,7 +80,7 @@ class Adapter(requests.adapters.HTTPAdapter):
         what: what the server isn't, if its answer is unusable, such as ``no PVE API``.
     """
 
-    def __init__(self, line: Line, *, who: str, largest: int, what: str) -> None:
+    def __init__(self, line: KeptConnection, *, who: str, largest: int, what: str) -> None:
         self._line = line
         self._who = who
         self._largest = largest
@@ -123,7 +123,7 @@ class Adapter(requests.adapters.HTTPAdapter):
 
 
 class _Pool(urllib3.connectionpool.HTTPSConnectionPool):
-    def __init__(self, *args: Any, line: Line, **kwargs: Any) -> None:
+    def __init__(self, *args: Any, line: KeptConnection, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
         self.ConnectionCls = partial(_Connection, line=line)  # type: ignore[assignment]
 
@@ -131,7 +131,7 @@ class _Pool(urllib3.connectionpool.HTTPSConnectionPool):
 class _Connection(urllib3.connection.HTTPSConnection):
     """urllib3's connection, over a socket that we opened, checked and can break."""
 
-    def __init__(self, *args: Any, line: Line, **kwargs: Any) -> None:
+    def __init__(self, *args: Any, line: KeptConnection, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
         self._line = line
 
@@ -194,4 +194,4 @@ def bracketed(host: str) -> str:
     return f"[{host}]" if ":" in host and not host.startswith("[") else host
 
 
-__all__ = ["Adapter", "Line", "bracketed", "causes", "hung_up", "looks_like_page", "protocol_error", "root"]
+__all__ = ["Adapter", "KeptConnection", "bracketed", "causes", "hung_up", "looks_like_page", "protocol_error", "root"]

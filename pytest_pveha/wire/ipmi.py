@@ -29,7 +29,7 @@ from pytest_pveha.clock import SECOND, Clock, Deadline, Instant
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, TimedOut, Unreachable
 from pytest_pveha.wire import ipmi_commands
 from pytest_pveha.wire.bmc import AfterOutage, BmcAccess, NodeCommands, PowerCommand, PowerReading, SelEntry
-from pytest_pveha.wire.bmc_login import Login, Refusals
+from pytest_pveha.wire.bmc_login import Login, RefusedLogins
 from pytest_pveha.wire.ipmi_cipher import cipher_zero_opens
 from pytest_pveha.wire.ipmi_commands import CHASSIS, CHASSIS_CONTROL, CHASSIS_STATUS, PRIVILEGES, Ask
 from pytest_pveha.wire.ipmi_words import COMPLETION, LACKS_PRIVILEGE, UNKNOWN, Refused, meaning
@@ -268,12 +268,12 @@ class IpmiBmc:
         *,
         cipher: int | None = None,
         privilege: str = "ADMINISTRATOR",
-        refusals: Refusals | None = None,
+        refusals: RefusedLogins | None = None,
     ) -> None:
         self._address = address
         self._port = port
         self._user = user
-        self._login = Login(address, port, user, password, refusals or Refusals(clock))
+        self._login = Login(address, port, user, password, refusals or RefusedLogins(clock))
         self._clock = clock
         self._cipher = cipher
         self._tool_suites = _SUITES if cipher is None else (cipher,)

@@ -28,7 +28,7 @@ import sys
 import threading
 from typing import Any, NoReturn
 
-PATIENCE = 1.0
+LOOP_TURN = 1.0
 """Seconds of one turn of pyghmi's event loop. The parent's deadline ends a call, not this."""
 
 LOOK_AGAIN = 0.005
@@ -105,7 +105,7 @@ class Link:
             privlevel=request["privilege"],
         )
         while not outcome:
-            Session.wait_for_rsp(timeout=PATIENCE)
+            Session.wait_for_rsp(timeout=LOOP_TURN)
         if "error" in outcome[0]:
             raise Refusal(str(outcome[0]["error"]))
 
@@ -120,7 +120,7 @@ class Link:
             answers: list[dict[str, Any]] = []
             self._session.raw_command(netfn=netfn, command=command, data=data, retry=False, callback=answers.append)
             while not answers:
-                self._loop.wait_for_rsp(timeout=PATIENCE)
+                self._loop.wait_for_rsp(timeout=LOOP_TURN)
             self._session.incommand = False  # pyghmi leaves this to callers with a callback
             answer = answers[0]
         if answer is None or "code" not in answer or answer["code"] > 0xFF:

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from functools import cache
 from typing import Any
 
-PATIENCE = 5.0
+LOOKUP_TIMEOUT = 5.0
 """Seconds to wait for a look-up by default: as long as a resolver waits for one server."""
 
 Way = tuple[socket.AddressFamily, tuple[Any, ...]]
@@ -64,7 +64,7 @@ def known(host: str, port: int) -> list[Way]:
 
 
 def ways(
-    host: str, port: int, *, patience: float = PATIENCE, hold: Callable[[threading.Event], None] | None = None
+    host: str, port: int, *, patience: float = LOOKUP_TIMEOUT, hold: Callable[[threading.Event], None] | None = None
 ) -> list[Way]:
     """Return the host's addresses in the system's order, at least one.
 

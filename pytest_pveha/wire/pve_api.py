@@ -23,7 +23,7 @@ import tenacity
 from pytest_pveha.clock import Clock, Deadline, Instant
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, TimedOut, Unreachable, UsageError, printable
 from pytest_pveha.wire import ceph_json, redaction
-from pytest_pveha.wire.https import Adapter, Line, bracketed, hung_up, looks_like_page, protocol_error, root
+from pytest_pveha.wire.https import Adapter, KeptConnection, bracketed, hung_up, looks_like_page, protocol_error, root
 from pytest_pveha.wire.tcp import BACKSTOP, Address, reason
 from pytest_pveha.wire.tls import Trust
 
@@ -471,7 +471,7 @@ class _Session(ProxmoxHttpSession):  # type: ignore[misc]
         self._prepared.clear()
 
 
-class _Line(Line):
+class _Line(KeptConnection):
     """One thread's session with one endpoint: one kept connection, one call at a time."""
 
     def __init__(self, door: _Door, token: _Token, service: str) -> None:

@@ -38,8 +38,8 @@ from pytest_pveha.wire.bmc import (
     SelEntry,
     override,
 )
-from pytest_pveha.wire.bmc_login import Login, LoginRefused, Refusals
-from pytest_pveha.wire.https import Adapter, Line, bracketed, protocol_error, root
+from pytest_pveha.wire.bmc_login import Login, LoginRefused, RefusedLogins
+from pytest_pveha.wire.https import Adapter, KeptConnection, bracketed, protocol_error, root
 from pytest_pveha.wire.tcp import BACKSTOP, Address, reason
 from pytest_pveha.wire.tls import Trust, public_key_pin
 
@@ -127,7 +127,7 @@ class RedfishBmc:
         clock: Clock,
         *,
         system: str | None = None,
-        refusals: Refusals | None = None,
+        refusals: RefusedLogins | None = None,
     ) -> None:
         redaction.install()
         self.who = f"BMC {address}:{port}"
@@ -135,7 +135,7 @@ class RedfishBmc:
         self.address = Address(address, port)
         self.trust = trust
         self.context = trust.context()
-        self.login = _Login(Login(address, port, user, password, refusals or Refusals(clock)))
+        self.login = _Login(Login(address, port, user, password, refusals or RefusedLogins(clock)))
         self.system = system
         self.system_path: str | None = None
         """The path of the machine once it is known; None again after a failure."""
@@ -278,7 +278,7 @@ class _Login(AuthBase):
 class _Once(Connector):  # type: ignore[misc]
     """sushy's connector, made to send each request only once."""
 
-    def __init__(self, bmc: RedfishBmc, line: Line) -> None:
+    def __init__(self, bmc: RedfishBmc, line: KeptConnection) -> None:
         super().__init__(bmc.url)
         self._server_side_retries = 1  # sushy's name for attempts
         self._session.auth = bmc.login
@@ -325,7 +325,7 @@ class _Service:
 
     def __init__(self, bmc: RedfishBmc) -> None:
         self._bmc = bmc
-        self.line = Line(bmc.address, bmc.trust, bmc.context)
+        self.line = KeptConnection(bmc.address, bmc.trust, bmc.context)
         self._connector = _Once(bmc, self.line)
         self._sent = False
         """Whether a power command may have been sent."""

@@ -9,7 +9,7 @@ from cli_kit import Realish, Shell
 from real_style import write
 
 from pytest_pveha.clock import LiveClock
-from pytest_pveha.faults.safety.dead_man import Keeping
+from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.inventory import load
 from pytest_pveha.record.operator_questions import Desk, Question, Said, login
@@ -75,12 +75,12 @@ def test_what_a_run_of_another_machine_asked_is_listed_from_the_nodes(realish: R
     inventory = write(realish.describe(), tmp_path / "real.yml")
     site = connect(load(inventory), LiveClock())
     try:
-        keeping = Keeping(site, RUN)
-        keeping.begin({"host": "the-other-machine"})
+        dead_men = DeadMen(site, RUN)
+        dead_men.begin({"host": "the-other-machine"})
         pull = Question(RUN, "cord-pulled-1-pull", "pull ALL power cords of pve2", "J. Doe", 4711)
         ready = Question(RUN, "cord-pulled-1-ready", "go to pve2", "J. Doe", 4711, settled=True)
-        assert keeping.asked(ready, Said("done", "jdoe"))
-        assert keeping.asked(pull, None)
+        assert dead_men.asked(ready, Said("done", "jdoe"))
+        assert dead_men.asked(pull, None)
         shown = realish.shell.pveha("answer", RUN, "--inventory", inventory)
         assert (shown.code, shown.lines) == (
             0,
@@ -90,14 +90,14 @@ def test_what_a_run_of_another_machine_asked_is_listed_from_the_nodes(realish: R
                 f"answer on the-other-machine; if it is dead, type here: pveha heal --inventory {inventory}",
             ],
         )
-        assert keeping.asked(pull, Said("refuse", "jdoe"))
+        assert dead_men.asked(pull, Said("refuse", "jdoe"))
         shown = realish.shell.pveha("answer", RUN, "--inventory", inventory)
         assert shown.lines[0] == "cord-pulled-1-pull (J. Doe): pull ALL power cords of pve2 jdoe said refuse"
         refused = realish.shell.pveha("answer", RUN, "cord-pulled-1-pull", "--inventory", inventory)
         assert refused.code == 4
         assert "STEP can't be used with --inventory: only the machine that asked takes an answer" in refused.err
     finally:
-        keeping.clear()
+        dead_men.clear()
         site.close()
     gone = realish.shell.pveha("answer", RUN, "--inventory", inventory)
     assert (gone.code, gone.out) == (1, f"the nodes remember no question of run {RUN}\n")

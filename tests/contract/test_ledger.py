@@ -20,9 +20,9 @@ from pytest_pveha.handles.agent import AgentAway, ProgramResult
 from pytest_pveha.handles.canary import MARK, TAG, Canary, WriterStatus, nanoseconds, parse, sweep
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.judge.measures import writes
-from pytest_pveha.judge.records import Fault, TestFacts
+from pytest_pveha.judge.records import FaultRecord, TestFacts
 from pytest_pveha.observe.watchers import canary_writes
-from pytest_pveha.observe.watchers.canary_writes import Ledger
+from pytest_pveha.observe.watchers.canary_writes import CanaryWrites
 
 CLOCK = LiveClock()
 RUN = "0a1b2c3d"
@@ -196,7 +196,7 @@ class Bench:
         observer: Any = SimpleNamespace(
             site=site, write=lambda kind, data: self.lines.append(data), waiting=nullcontext
         )
-        self.ledger = Ledger(observer, RUN)
+        self.ledger = CanaryWrites(observer, RUN)
         self.place = folder / f"{TAG}{RUN}"
         self.ledger.closely()
         self.ledger.start([Guest("vm:101", "gold", None, (), canary=True, canary_folder=str(folder))])
@@ -209,7 +209,7 @@ class Bench:
         facts = TestFacts("t")
         looks = [line for line in self.lines if line["event"] in ("check", "silent")]
         before = max(each["answered"] for each in self.lines if each["answered"] < looks[-1]["asked"]) + 1
-        fault = Fault("f-1", "F", {}, "t", before=before, after=before)
+        fault = FaultRecord("f-1", "F", {}, "t", before=before, after=before)
         fault.effect, fault.effect_high = "yes", before + SECOND // 10
         facts.faults.append(fault)
         facts.ledger = self.lines

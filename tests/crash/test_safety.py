@@ -17,7 +17,7 @@ from whole_run import ROOT, Outcome, Place
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteBusy
-from pytest_pveha.faults.safety.dead_man import STORE, Keeping, ask_to_stop, remembered
+from pytest_pveha.faults.safety.dead_man import STORE, DeadMen, ask_to_stop, remembered
 from pytest_pveha.handles.cluster_lease import ClusterLease, break_lease, lease_holder, seconds_left
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.site import Site
@@ -215,16 +215,16 @@ def test_a_cut_of_two_nodes_is_tried_for_a_moment_first(here: Place) -> None:
 
 def test_the_nodes_remember_a_run_and_its_faults(site: Site) -> None:
     """What one controller left there another one reads, and clears."""
-    keeping = Keeping(site, "0a1b2c3d")
-    keeping.begin({"site": "s", "host": "here"})
-    keeping.plan("power-cut-1", {"type": "PowerCut", "params": {"node": "pve1"}})
+    dead_men = DeadMen(site, "0a1b2c3d")
+    dead_men.begin({"site": "s", "host": "here"})
+    dead_men.plan("power-cut-1", {"type": "PowerCut", "params": {"node": "pve1"}})
     found = remembered(site)
     assert set(found) == {"0a1b2c3d"}
     assert found["0a1b2c3d"].about["host"] == "here"
     assert found["0a1b2c3d"].plans["power-cut-1"]["params"] == {"node": "pve1"}
     site.nodes["pve1"].disk.write(f"{STORE}/0a1b2c3d/partition-2.json", "{half a pl", site.clock.deadline(10))
     assert remembered(site)["0a1b2c3d"].unreadable == {"partition-2"}
-    keeping.clear()
+    dead_men.clear()
     assert remembered(site) == {}
 
 
@@ -350,7 +350,7 @@ def test_an_undo_that_cannot_be_kept_by_a_majority_refuses_the_fault(here: Place
         with pytest.raises(
             PreflightRefused, match=r"lies on 1 of 2 nodes, which is no majority.*Read-only file system"
         ):
-            Keeping(site, "0a1b2c3d").begin({})
+            DeadMen(site, "0a1b2c3d").begin({})
     finally:
         site.close()
         clock.close()

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.faults.fault import DeadMan, Undo
-from pytest_pveha.faults.safety.dead_man import Keeping
+from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.shell import into, quote
 from pytest_pveha.inventory import load
@@ -19,10 +19,10 @@ UNDONE = "/var/lib/undone"
 
 def main(inventory: Path, run: str, fault: str, seconds: float) -> None:
     """The dead-man is armed and this process is dead."""
-    keeping = Keeping(connect(load(inventory), LiveClock()), run)
-    keeping.begin({"run": run})
-    keeping.plan(fault, {"type": "partition", "params": {}})
-    keeping.arm(fault, DeadMan.on_every(Undo("pve1", (into(quote("echo", "undone"), UNDONE),))), seconds)
+    dead_men = DeadMen(connect(load(inventory), LiveClock()), run)
+    dead_men.begin({"run": run})
+    dead_men.plan(fault, {"type": "partition", "params": {}})
+    dead_men.arm(fault, DeadMan.on_every(Undo("pve1", (into(quote("echo", "undone"), UNDONE),))), seconds)
     sys.stdout.write("armed\n")
     sys.stdout.flush()
     os.kill(os.getpid(), signal.SIGKILL)

@@ -29,8 +29,8 @@ from typing import Any
 
 from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.judge.outages import Outage, outages
-from pytest_pveha.judge.records import Streak
-from pytest_pveha.observe.watchers.sampler import FAST, Probe
+from pytest_pveha.judge.records import StreakRecord
+from pytest_pveha.observe.watchers.sampler import FAST, PortTarget
 from pytest_pveha.observe.watchers.sampler_process import FIRST, SamplerProcess
 
 PORT = 4711
@@ -222,7 +222,9 @@ class Ours:
         self._rows: list[dict[str, Any]] = []
         self._lateness = folder / "lateness"
         self._process = Recorded(self._write, self._lateness)
-        self._process.watch([Probe(f"tcp:{target}", str(target), address(target), PORT) for target in range(count)])
+        self._process.watch(
+            [PortTarget(f"tcp:{target}", str(target), address(target), PORT) for target in range(count)]
+        )
         self._process.fast()
         self._cpu = 0.0
 
@@ -246,10 +248,10 @@ class Ours:
 
     def found(self) -> dict[int, list[Outage]]:
         """Each target's outages, by the judge's own rule."""
-        names: dict[int, list[Streak]] = {int(row["subject"]): [] for row in self._rows}
+        names: dict[int, list[StreakRecord]] = {int(row["subject"]): [] for row in self._rows}
         for row in self._rows:
-            values: dict[str, Any] = {name: row.get(name) for name in Streak.__dataclass_fields__}
-            names[int(row["subject"])].append(Streak(**values))
+            values: dict[str, Any] = {name: row.get(name) for name in StreakRecord.__dataclass_fields__}
+            names[int(row["subject"])].append(StreakRecord(**values))
         return {target: outages(runs, 2 * SECOND) for target, runs in names.items()}
 
     def told(self, truth: Sequence[Away], outcome: Outcome) -> Told:

@@ -19,9 +19,9 @@ from pytest_pveha.errors import Inconclusive, ProtocolError
 from pytest_pveha.handles.agent import Agent
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.judge.measures import writes
-from pytest_pveha.judge.records import Fault, TestFacts
+from pytest_pveha.judge.records import FaultRecord, TestFacts
 from pytest_pveha.observe.watchers import canary_writes
-from pytest_pveha.observe.watchers.canary_writes import Ledger
+from pytest_pveha.observe.watchers.canary_writes import CanaryWrites
 
 REAL = [pytest.mark.daemons, needs("qemu-system-x86_64", "busybox", "cpio", "mke2fs", "apt-get")]
 
@@ -58,7 +58,7 @@ class Site:
         observer: Any = SimpleNamespace(
             site=site, write=lambda kind, data: self.lines.append(data), waiting=nullcontext
         )
-        self.ledger = Ledger(observer, "0a1b2c3d")
+        self.ledger = CanaryWrites(observer, "0a1b2c3d")
         self.ledger.closely()
         self.ledger.start([Guest(SID, "gold", None, (), canary=True, canary_folder=FOLDER)])
         self.facts = TestFacts("t", ledger=self.lines)
@@ -89,12 +89,12 @@ class Site:
         before = self.acknowledged()
         self.until(lambda: self.acknowledged() >= before + more)
 
-    def broken(self, act: Callable[[], None]) -> Fault:
+    def broken(self, act: Callable[[], None]) -> FaultRecord:
         """It was broken, between two moments."""
         before = CLOCK.now().mono
         act()
         after = CLOCK.now().mono
-        fault = Fault("f-1", "F", {}, "t", before=before, after=after, effect="yes", effect_low=before)
+        fault = FaultRecord("f-1", "F", {}, "t", before=before, after=after, effect="yes", effect_low=before)
         fault.effect_high = fault.healed_at = after
         self.facts.faults.append(fault)
         return fault

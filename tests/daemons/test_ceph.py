@@ -9,7 +9,7 @@ from lab import Lab, needs
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.ceph import serves, shell
-from pytest_pveha.handles.ceph.maps import Step, Take
+from pytest_pveha.handles.ceph.maps import CrushStep, Take
 from pytest_pveha.observe import ceph_map
 from pytest_pveha.observe.ceph_prediction import CephMap, Prediction, without
 
@@ -71,7 +71,7 @@ def test_everything_is_read(real_ceph: CephCluster) -> None:
     (pool,) = (pool for pool in ceph.osd_map.pools.values() if pool.name == POOL)
     assert (pool.size, pool.min_size, pool.pg_num, pool.needed, pool.erasure) == (3, 2, PGS, 1, False)
     rule = ceph.rules[pool.rule]
-    assert (rule.takes, rule.failure_domain) == ((Take("default", "", (Step(0, "host"),)),), "host")
+    assert (rule.takes, rule.failure_domain) == ((Take("default", "", (CrushStep(0, "host"),)),), "host")
     assert {round(ratio, 2) for ratio in (ceph.osd_map.nearfull, ceph.osd_map.full)} == {0.85, 0.95}
     assert "noout" not in ceph.osd_map.flags
     assert all(len(pg.acting) == 3 and pg.up == pg.acting and pg.state == "active+clean" for pg in ceph.pgs)

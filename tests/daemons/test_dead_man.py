@@ -16,7 +16,7 @@ from worlds import booted_anew, embedded_site
 from pytest_pveha.clock import SECOND, Deadline, LiveClock
 from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.faults.fault import DeadMan, Undo
-from pytest_pveha.faults.safety.dead_man import Keeping, remembered
+from pytest_pveha.faults.safety.dead_man import DeadMen, remembered
 from pytest_pveha.handles import leftovers
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.node import Node
@@ -47,9 +47,9 @@ class Place:
         return self.site.nodes["pve1"]
 
     @property
-    def keeping(self) -> Keeping:
+    def dead_men(self) -> DeadMen:
         """Our run's things there, as a process sees them that remembers nothing."""
-        return Keeping(self.site, RUN)
+        return DeadMen(self.site, RUN)
 
     def deadline(self) -> Deadline:
         return self.site.clock.deadline(AMPLE)
@@ -106,7 +106,7 @@ def place(request: pytest.FixtureRequest, machines: Callable[[str], Container]) 
 
 def _cleared(place: Place) -> Iterator[Place]:
     yield place
-    place.keeping.clear()
+    place.dead_men.clear()
     place.node.disk.remove(place.deadline(), UNDONE)
     nothing_left(place)
 
@@ -121,7 +121,7 @@ def undo(*, outlives_reboot: bool = False, secret: str = "") -> DeadMan:
 def test_it_fires_in_time_and_once(place: Place, outlives_reboot: bool) -> None:
     """Armed it waits, at its time it acts and says so, and nothing is left when the run's things are cleared away."""
     begun = place.moment()
-    armed = place.keeping.arm(FAULT, undo(outlives_reboot=outlives_reboot), SOON)
+    armed = place.dead_men.arm(FAULT, undo(outlives_reboot=outlives_reboot), SOON)
     ended = place.moment()
     assert (armed.nodes, armed.seconds, armed.outlives_reboot) == (("pve1",), SOON, outlives_reboot)
     assert place.node.units.active(f"{TAG}.timer", place.deadline())
@@ -141,11 +141,11 @@ def test_it_fires_in_time_and_once(place: Place, outlives_reboot: bool) -> None:
 @pytest.mark.parametrize("outlives_reboot", [False, True])
 def test_disarmed_it_never_fires(place: Place, outlives_reboot: bool) -> None:
     """After a success nothing waits any more, not even after a restart; to disarm again does no harm."""
-    keeping = place.keeping
-    keeping.arm(FAULT, undo(outlives_reboot=outlives_reboot), SOON)
-    assert keeping.disarm(FAULT) == []
+    dead_men = place.dead_men
+    dead_men.arm(FAULT, undo(outlives_reboot=outlives_reboot), SOON)
+    assert dead_men.disarm(FAULT) == []
     nothing_left(place)
-    assert keeping.disarm(FAULT) == []
+    assert dead_men.disarm(FAULT) == []
     place.pause(SOON + 1)
     assert not place.undone()
     place.power_cycle()
@@ -157,7 +157,7 @@ def test_disarmed_it_never_fires(place: Place, outlives_reboot: bool) -> None:
 def test_one_that_outlives_a_restart_counts_anew(place: Place) -> None:
     """After a power cut it is armed again, waits its whole time, acts, and can be cleared away."""
     wait = 3 * SOON
-    place.keeping.arm(FAULT, undo(outlives_reboot=True), wait)
+    place.dead_men.arm(FAULT, undo(outlives_reboot=True), wait)
     place.pause(SOON)
     place.power_cycle()
     up = place.moment()
@@ -170,7 +170,7 @@ def test_one_that_outlives_a_restart_counts_anew(place: Place) -> None:
 
 def test_one_that_has_acted_does_not_after_a_restart(place: Place) -> None:
     """Whoever repairs that node weeks later finds that it keeps its hands off what was undone."""
-    place.keeping.arm(FAULT, undo(outlives_reboot=True), SOON)
+    place.dead_men.arm(FAULT, undo(outlives_reboot=True), SOON)
     assert place.comes(place.undone, within=SOON + LATE)
     place.pause(1)  # its last line comes after what it undoes
     place.node.disk.remove(place.deadline(), UNDONE)
@@ -178,27 +178,27 @@ def test_one_that_has_acted_does_not_after_a_restart(place: Place) -> None:
     assert not place.node.units.active(f"{TAG}.timer", place.deadline())
     place.pause(SOON + 1)
     assert not place.undone()
-    assert [fired.node for fired in place.keeping.clear()[FAULT]] == ["pve1"]
+    assert [fired.node for fired in place.dead_men.clear()[FAULT]] == ["pve1"]
     nothing_left(place)
 
 
 def test_one_that_does_not_outlive_a_restart_is_gone(place: Place) -> None:
     """After a power cut nobody waits: a fault that outlives one needs the other kind."""
     wait = 5 * SOON  # longer than the machine takes to fall
-    place.keeping.arm(FAULT, undo(), wait)
+    place.dead_men.arm(FAULT, undo(), wait)
     place.power_cycle()
     assert not place.node.units.active(f"{TAG}.timer", place.deadline())
     place.pause(wait + 1)
     assert not place.undone()
-    assert place.keeping.clear() == {}
+    assert place.dead_men.clear() == {}
     nothing_left(place)
 
 
 def test_a_second_one_of_the_same_name_is_refused(place: Place) -> None:
     """Who arms twice is told, and the first one still acts."""
-    place.keeping.arm(FAULT, undo(), SOON)
+    place.dead_men.arm(FAULT, undo(), SOON)
     with pytest.raises(PreflightRefused, match="Unit"):
-        place.keeping.arm(FAULT, undo(), 100 * SOON)
+        place.dead_men.arm(FAULT, undo(), 100 * SOON)
     assert place.comes(place.undone, within=SOON + LATE)
 
 
@@ -206,20 +206,20 @@ def test_a_second_one_of_the_same_name_is_refused(place: Place) -> None:
 def test_one_that_fails_leaves_nothing_either(place: Place, outlives_reboot: bool) -> None:
     """A script that ends badly has fired, and its failed unit is gone once it is disarmed."""
     bad = DeadMan.on_every(Undo("pve1", (quote("false"), quote("exit", "3")), outlives_reboot=outlives_reboot))
-    place.keeping.arm(FAULT, bad, SOON)
+    place.dead_men.arm(FAULT, bad, SOON)
     assert place.comes(lambda: has_fired(place), within=SOON + LATE)
     place.pause(0.5)
-    assert [fired.node for fired in place.keeping.disarm(FAULT)] == ["pve1"]
+    assert [fired.node for fired in place.dead_men.disarm(FAULT)] == ["pve1"]
     nothing_left(place)
 
 
 def test_its_secret_is_for_root_alone(place: Place) -> None:
     """What the script needs to know lies beside it, readable by nobody else, and goes with it."""
-    place.keeping.arm(FAULT, undo(secret="s3cret\n"), 100 * SOON)
-    kept = f"{place.keeping.kept(FAULT)}.secret"
+    place.dead_men.arm(FAULT, undo(secret="s3cret\n"), 100 * SOON)
+    kept = f"{place.dead_men.kept(FAULT)}.secret"
     assert place.node.command(place.deadline(), "stat", "-c", "%a", kept) == "600\n"
     assert place.node.disk.read(kept, place.deadline()) == "s3cret\n"
-    place.keeping.disarm(FAULT)
+    place.dead_men.disarm(FAULT)
     nothing_left(place)
 
 
@@ -227,7 +227,7 @@ def test_it_is_not_armed_where_it_could_not_act(place: Place) -> None:
     """A node on which the script's own question fails is none to rely on."""
     unable = DeadMan.on_every(Undo("pve1", (quote("true"),), checks=((("cat", "/no/such/tool"),),)))
     with pytest.raises(PreflightRefused, match="no dead-man would undo"):
-        place.keeping.arm(FAULT, unable, SOON)
+        place.dead_men.arm(FAULT, unable, SOON)
     assert not place.node.units.active(f"{TAG}.timer", place.deadline())
 
 
@@ -260,7 +260,7 @@ def test_one_that_hangs_is_stopped_when_disarmed(machine: Container) -> None:
     """A script that waits for something for ever does not outlive its run."""
     place = Place(connect(load(machine.inventory()), LiveClock()), lambda: None)
     hanging = DeadMan.on_every(Undo("pve1", (quote("sleep", "3600"),)))
-    place.keeping.arm(FAULT, hanging, 1)
+    place.dead_men.arm(FAULT, hanging, 1)
     assert place.comes(lambda: has_fired(place), within=1 + LATE)
     acted_between(place)
     assert "sleep 3600" not in place.node.command(place.deadline(), "ps", "-eww", "-o", "args=")
@@ -278,7 +278,7 @@ def has_fired(place: Place) -> bool:
 
 def acted_between(place: Place) -> tuple[float, float]:
     """Between which moments the dead-man acted, by what it left, which is gone then; no other one has."""
-    ((fault, (fired,)),) = place.keeping.clear().items()
+    ((fault, (fired,)),) = place.dead_men.clear().items()
     assert (fault, fired.node) == (FAULT, "pve1")
     assert fired.low is not None
     assert fired.high is not None

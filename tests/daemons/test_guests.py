@@ -18,10 +18,10 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import load
 from pytest_pveha.judge.measures.resets import judge_reset_after_last_feed, which_watchdog
 from pytest_pveha.judge.outages import Outage, outages
-from pytest_pveha.judge.records import Fault, Seen, Streak, TestFacts
+from pytest_pveha.judge.records import FaultRecord, Seen, StreakRecord, TestFacts
 from pytest_pveha.observe import life
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.watchers.sampler import Probe
+from pytest_pveha.observe.watchers.sampler import PortTarget
 from pytest_pveha.observe.watchers.sampler_process import SamplerProcess
 
 pytestmark = [pytest.mark.daemons, needs("qemu-system-x86_64", "busybox", "cpio", "sshd", "ssh-keygen", "apt-get")]
@@ -59,7 +59,7 @@ class Watched:
     def __init__(self, guest: Guest) -> None:
         self._rows: list[dict[str, Any]] = []
         self._sampler = SamplerProcess(self._write)
-        self._sampler.watch([Probe("tcp:vm:1", "vm:1", guest.address, HTTP)])
+        self._sampler.watch([PortTarget("tcp:vm:1", "vm:1", guest.address, HTTP)])
         self._sampler.fast()
         self.until(lambda: self.good() is not None)
 
@@ -82,8 +82,10 @@ class Watched:
     def found(self) -> list[Outage]:
         """The outages there were, by the judge's own rule; nothing is watched any more."""
         self._sampler.stop()
-        runs: list[dict[str, Any]] = [{key: row.get(key) for key in Streak.__dataclass_fields__} for row in self._rows]
-        return outages([Streak(**run) for run in runs], 2 * SECOND)
+        runs: list[dict[str, Any]] = [
+            {key: row.get(key) for key in StreakRecord.__dataclass_fields__} for row in self._rows
+        ]
+        return outages([StreakRecord(**run) for run in runs], 2 * SECOND)
 
 
 def test_a_process_that_is_killed(guests: Guests) -> None:
@@ -241,7 +243,7 @@ def starved(guests: Guests, guest: Guest, until: Callable[[], bool]) -> TestFact
                 break
             except SiteError:
                 assert not again.expired()
-    fault = Fault("daemon-frozen-1", "DaemonFrozen", {"node": "pve1"}, "t", before=before, effect="yes")
+    fault = FaultRecord("daemon-frozen-1", "DaemonFrozen", {"node": "pve1"}, "t", before=before, effect="yes")
     fault.effect_low, fault.effect_high = before, after
     return TestFacts("t", faults=[fault], seen=seen)
 

@@ -18,7 +18,7 @@ from urllib.request import urlopen
 import pytest
 
 from pytest_pveha.overview.metrics import write_metrics
-from pytest_pveha.overview.site import Declared, Run, Standing
+from pytest_pveha.overview.site import DeclaredSite, RunSummary, SiteStatus
 
 pytestmark = pytest.mark.daemons
 
@@ -60,10 +60,10 @@ def test_prometheus_reads_the_metrics(tmp_path: Path) -> None:
         pytest.skip("prometheus and its node exporter are not installed: python3 tests/daemons/packages.py")
     now = datetime.now(UTC)
     at = (now - timedelta(days=3)).isoformat()
-    run = Run("r1", "f", at, "rejected", {"Recovery after losing a node": 157.4})
+    run = RunSummary("r1", "f", at, "rejected", {"Recovery after losing a node": 157.4})
     sites = [
-        Standing(Declared("berlin", "c", False, None), run, (run,), at, 7, 12),
-        Standing(Declared("new", "c", False, None)),
+        SiteStatus(DeclaredSite("berlin", "c", False, None), run, (run,), at, 7, 12),
+        SiteStatus(DeclaredSite("new", "c", False, None)),
     ]
     textfiles = tmp_path / "textfiles"
     textfiles.mkdir()

@@ -16,7 +16,7 @@ from pytest_pveha.inventory import load
 from pytest_pveha.judge.verdict import UNCOUNTED, WORST_FIRST, exit_code
 from pytest_pveha.observe.news import HEADLINES
 from pytest_pveha.plugin import SCOPES
-from pytest_pveha.run.plan import Resident, Scene, Subject, plan
+from pytest_pveha.run.plan import PlanScene, Resident, Subject, plan
 from pytest_pveha.run.site_checks import SiteChecks
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.scenario import Scenario
@@ -185,7 +185,9 @@ def test_every_headline_is_documented() -> None:
 def test_every_key_of_the_plan_is_documented() -> None:
     """Both tables have the keys of a plan that the code makes, and no other."""
     site = load(ROOT / "inventories" / "sim-3node.yml")
-    scene = Scene("cluster", ("pve1", "pve2", "pve3"), (Resident("vm:101", "web", "pve1", ha=True),), connected=True)
+    scene = PlanScene(
+        "cluster", ("pve1", "pve2", "pve3"), (Resident("vm:101", "web", "pve1", ha=True),), connected=True
+    )
     subject = Subject(
         "test.py::test_power[pve1]", "It is fenced.", Declared("one node", 60.0, ("power-cut",)), node="pve1"
     )

@@ -26,7 +26,7 @@ from pytest_pveha.faults.peer_power_cut import PowerCutByPeer
 from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.faults.pulled_cords import CordPulled
 from pytest_pveha.faults.rooms import FeedCut, RoomCut, SwitchLoss
-from pytest_pveha.faults.safety.dead_man import Keeping
+from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.faults.shutdown import CleanReboot
 from pytest_pveha.faults.storage import StorageCut
 from pytest_pveha.handles.guest import Guest, Nodes
@@ -88,7 +88,7 @@ def switched_off(site: Site) -> Iterator[None]:
 @contextmanager
 def another_controller(site: Site) -> Iterator[None]:
     """A run of another machine left something on the nodes; somebody heals it."""
-    left = Keeping(site, "0a1b2c3d")
+    left = DeadMen(site, "0a1b2c3d")
     left.begin({"site": "sim-3node", "host": "ops2"})
     yield
     left.clear()

@@ -87,24 +87,24 @@ def test_forced_error_in_a_helper(run, site, nodes, monkeypatch):
 @pytest.mark.readiness
 def test_forced_error_beside_a_dead_man(run, site, nodes, monkeypatch):
     """A node is told how to switch another one on, BMC password and all; then it fails with that in its frames."""
-    from pytest_pveha.faults.safety.dead_man import Keeping
+    from pytest_pveha.faults.safety.dead_man import DeadMen
     from pytest_pveha.faults.power import PowerCut
 
-    keeping = Keeping(site, "0badcafe")
+    dead_men = DeadMen(site, "0badcafe")
     victim, *others = nodes
-    dead_man = PowerCut(victim.name).dead_man(run._observer, keeping.kept("talk"))
+    dead_man = PowerCut(victim.name).dead_man(run._observer, dead_men.kept("talk"))
     try:
-        armed = keeping.arm("talk", dead_man, 600)
+        armed = dead_men.arm("talk", dead_man, 600)
         for node in others:
             there = node.disk.names("/var/lib/pveha/0badcafe", site.clock.deadline(10))
             assert ("talk.secret" in there) == (node.name in armed.nodes)
     finally:
-        keeping.clear()
+        dead_men.clear()
 
     def broken(*args, **more):
         raise TypeError("forced beside a dead-man")
     monkeypatch.setattr("pytest_pveha.wire.ssh._converse", broken)
-    keeping.arm("talk", dead_man, 600)
+    dead_men.arm("talk", dead_man, 600)
 
 
 @pytest.mark.readiness
@@ -123,23 +123,23 @@ def test_forced_error_beside_outlets(run, site, nodes, monkeypatch):
     """A node is told how to switch outlets on, login and all; then it fails with that in its frames."""
     from dataclasses import replace
     from pytest_pveha.faults.fault import DeadMan
-    from pytest_pveha.faults.safety.dead_man import Keeping
+    from pytest_pveha.faults.safety.dead_man import DeadMen
     from pytest_pveha.faults.mains import MainsCut
 
-    keeping = Keeping(site, "0badcafe")
-    whole = MainsCut("pve2").dead_man(run._observer, keeping.kept("dark"))
+    dead_men = DeadMen(site, "0badcafe")
+    whole = MainsCut("pve2").dead_man(run._observer, dead_men.kept("dark"))
     dead_man = DeadMan(tuple(replace(undo, secret="") for undo in whole.undos), whole.needed)  # the login is the first
     try:
-        armed = keeping.arm("dark", dead_man, 600)
+        armed = dead_men.arm("dark", dead_man, 600)
         for name in armed.nodes:
             assert "dark.outlets" in nodes[name].disk.names("/var/lib/pveha/0badcafe", site.clock.deadline(10))
     finally:
-        keeping.clear()
+        dead_men.clear()
 
     def broken(*args, **more):
         raise TypeError("forced beside outlets")
     monkeypatch.setattr("pytest_pveha.wire.ssh._converse", broken)
-    keeping.arm("dark", dead_man, 600)
+    dead_men.arm("dark", dead_man, 600)
 
 
 @pytest.mark.readiness

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from pytest_pveha.judge.timeline import Broken, Expectation, ProbeTimeline, Segment, TestTimeline
+from pytest_pveha.judge.timeline import ChartedAnswers, ChartedFault, Expectation, ProbeTimeline, TestTimeline
 
 Run = tuple[dict[str, Any], list[TestTimeline], dict[str, Any]]
 """verdict.json, the timelines and environment.json."""
@@ -113,16 +113,16 @@ def _node_test(number: int, role: str, guests: list[str], *, slow: bool) -> tupl
             guest,
             "tcp",
             (
-                Segment(-9.9, 1.0, "good", "connected"),
-                Segment(1.0, back - 2.0, "bad", "no answer in 1.0 s"),
-                Segment(back - 2.0, back, "unknown", "sampler late"),
-                Segment(back, 420.0, "good", "connected"),
+                ChartedAnswers(-9.9, 1.0, "good", "connected"),
+                ChartedAnswers(1.0, back - 2.0, "bad", "no answer in 1.0 s"),
+                ChartedAnswers(back - 2.0, back, "unknown", "sampler late"),
+                ChartedAnswers(back, 420.0, "good", "connected"),
             ),
         )
         for guest, back in zip(guests, backs, strict=True)
     )
     expected = (Expectation(f"{node} is fenced", 240.0, "met", f"{node} is unknown, fenced", 66.2, 67.2),)
-    broken = (Broken(FAULTS[number % len(FAULTS)], (node,), node),)
+    broken = (ChartedFault(FAULTS[number % len(FAULTS)], (node,), node),)
     return test, TestTimeline(ident, title, ((role, node),), True, probes, (), expected, broken=broken)
 
 

@@ -8,7 +8,7 @@ import pytest
 from made_runs import made_run
 
 from pytest_pveha.report import figures, scenarios, words
-from pytest_pveha.report.findings import Finding, findings
+from pytest_pveha.report.findings import Problem, findings
 from pytest_pveha.report.html import render
 
 
@@ -17,7 +17,7 @@ def claim(value: float | None, objective: float | None, **more: Any) -> dict[str
     return {"measure": "downtime", "subject": "vm:101", "objective": objective, "verdict": "accepted", **known, **more}
 
 
-def found(**changes: Any) -> list[Finding]:
+def found(**changes: Any) -> list[Problem]:
     """The findings of the made-up run, in which other keys of verdict.json are as given."""
     verdict, _, environment = made_run()
     return findings({**verdict, **changes}, environment)

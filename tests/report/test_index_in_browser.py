@@ -11,7 +11,7 @@ from test_in_browser import AXE, CUT_OFF
 
 from pytest_pveha.overview.due import Due
 from pytest_pveha.overview.index import INDEX, write_index
-from pytest_pveha.overview.site import Declared, Run, Standing
+from pytest_pveha.overview.site import DeclaredSite, RunSummary, SiteStatus
 
 AT = "2026-03-13T12:00:00+00:00"
 
@@ -19,15 +19,15 @@ AT = "2026-03-13T12:00:00+00:00"
 @pytest.fixture(scope="module")
 def index(site: tuple[Path, str]) -> str:
     """The path of a page with a site for each verdict, one of them with long names and reasons."""
-    standings = [Standing(Declared("never-tested", "c", True, None))]
+    standings = [SiteStatus(DeclaredSite("never-tested", "c", True, None))]
     for number, verdict in enumerate(("accepted", "rejected", "inconclusive", "dirty", "not proven (simulated)")):
         figures = {"Recovery after losing a node": 157.4}
         worse = "Worse than run r1 of 2 January 2026: guest start 26 s instead of 20 s (+30 %)."
-        run = Run(f"r{number}", f"20260313T120000Z-r{number}", AT, verdict, figures, worse)
+        run = RunSummary(f"r{number}", f"20260313T120000Z-r{number}", AT, verdict, figures, worse)
         why = "changed since run r1: Proxmox VE: 9.1.9 → 9.2.1 on a-node-with-quite-a-long-name; corosync.conf differs"
         due = Due(("power-cut as other",), AT, why)
         name = f"a-site-with-a-name-that-is-rather-long-{verdict[:3]}"
-        standings.append(Standing(Declared(name, "c", False, None), run, (run,) * 6, AT, 7, 112, (due,)))
+        standings.append(SiteStatus(DeclaredSite(name, "c", False, None), run, (run,) * 6, AT, 7, 112, (due,)))
     write_index(site[0] / "all", standings, datetime(2026, 6, 1, tzinfo=UTC))
     return f"/all/{INDEX}"
 

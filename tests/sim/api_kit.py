@@ -11,7 +11,7 @@ from pytest_pveha.errors import AuthRefused, ProtocolError
 from pytest_pveha.handles.backups import Backups
 from pytest_pveha.handles.cluster import Cluster
 from pytest_pveha.handles.guest import Guest, Guests
-from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.storage import Backup, Restore
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.planning.rights import ask_rights
@@ -74,5 +74,5 @@ def observer_of(world: World, *guests: Guest, storage: str = "local-lvm") -> Obs
 
 def said_against(observer: Observer) -> list[str]:
     """What ``pveha check`` says against the token's rights."""
-    inventory = cast("Inventory", SimpleNamespace(simulated=True, model=SimpleNamespace(consent=None)))
+    inventory = cast("InventoryFile", SimpleNamespace(simulated=True, model=SimpleNamespace(consent=None)))
     return [str(one) for one in ask_rights(inventory, observer) if one.verdict != "yes"]

@@ -13,7 +13,7 @@ from whole_run import Place
 from pytest_pveha.clock import SECOND
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.inventory import load
-from pytest_pveha.observe.fence_paths import Turns, survey
+from pytest_pveha.observe.fence_paths import BmcTurns, survey
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.sim_client.process import start
 
@@ -70,7 +70,7 @@ def test_a_large_site_is_asked_in_a_tenth_of_the_sum(here: Place) -> None:
 
 def play(names: tuple[str, ...], dead: set[str]) -> tuple[int, dict[str, int]]:
     """Rounds until all are asked, each question one round and of a dead BMC ten; and the most at one time, by BMC."""
-    turns = Turns(names)
+    turns = BmcTurns(names)
     asking: dict[str, tuple[str, int]] = {}
     most = dict.fromkeys(names, 0)
     for now in range(10_000):

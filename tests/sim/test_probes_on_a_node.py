@@ -15,7 +15,7 @@ from pytest_pveha.handles.agent import AgentAway, Container
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.state.configuration import changes
-from pytest_pveha.observe.watchers.agents import PATIENCE
+from pytest_pveha.observe.watchers.agents import AGENT_TIMEOUT
 from pytest_pveha.wire.ssh import CommandResult, Ssh
 
 CLOCK = LiveClock()
@@ -44,7 +44,7 @@ class Host:
         return CommandResult(done.status, done.out.encode(), done.err.encode(), CLOCK.now(), CLOCK.now())
 
     def ping(self) -> None:
-        self.container.ping(CLOCK.deadline(PATIENCE))
+        self.container.ping(CLOCK.deadline(AGENT_TIMEOUT))
 
 
 def test_a_container_is_asked_without_proxmoxs_tools() -> None:
@@ -73,7 +73,7 @@ def test_a_ping_that_hangs_is_killed_before_the_next_one() -> None:
     host.guest.paused, begun = True, host.gate.world.timeline.now
     with pytest.raises(AgentAway):
         host.ping()
-    assert host.gate.world.timeline.now - begun < PATIENCE * SECOND
+    assert host.gate.world.timeline.now - begun < AGENT_TIMEOUT * SECOND
     host.guest.paused = False
     host.ping()
 

@@ -18,7 +18,7 @@ from pytest_pveha.handles.canary import MARK as OURS
 from pytest_pveha.handles.canary import PROGRAM, TAG, Write, parse
 from pytest_pveha.handles.guest import Guest as Canary
 from pytest_pveha.judge.measures import writes
-from pytest_pveha.judge.records import Fault, TestFacts
+from pytest_pveha.judge.records import FaultRecord, TestFacts
 from pytest_pveha.observe.watchers.canary_writes import Pace, Reader
 from pytest_pveha.sim.servers.api_routes import ApiError, Call, find
 from pytest_pveha.sim.servers.facts import Facts
@@ -289,7 +289,7 @@ class Read:
 
     def facts(self, broken: int) -> TestFacts:
         """What the judge sees of it, with a fault at that moment."""
-        fault = Fault("f-1", "F", {}, "t", before=broken, after=broken, effect="yes", effect_low=broken)
+        fault = FaultRecord("f-1", "F", {}, "t", before=broken, after=broken, effect="yes", effect_low=broken)
         fault.effect_high = fault.healed_at = broken
         return TestFacts("t", faults=[fault], ledger=self.lines)
 

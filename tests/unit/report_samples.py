@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from pytest_pveha.judge.timeline import Expectation, ProbeTimeline, Segment, TestTimeline
+from pytest_pveha.judge.timeline import ChartedAnswers, Expectation, ProbeTimeline, TestTimeline
 
 GUESTS = {101: "db-1", 102: "db-2", 103: "web-1", 104: "web-2", 105: "mail", 106: "registry.internal.example.org"}
 TITLE = "A node that loses power is fenced, and its guests answer again from a surviving node."
@@ -44,9 +44,11 @@ def claim(
     }
 
 
-def segment(start: float, end: float, answer: str) -> Segment:
+def segment(start: float, end: float, answer: str) -> ChartedAnswers:
     """A stretch of equal answers."""
-    return Segment(start, end, answer, {"good": "connected", "bad": "no answer in 1.0 s"}.get(answer, "sampler late"))
+    return ChartedAnswers(
+        start, end, answer, {"good": "connected", "bad": "no answer in 1.0 s"}.get(answer, "sampler late")
+    )
 
 
 def one_test(role: str, *, slow: str = "accepted") -> tuple[dict[str, Any], TestTimeline]:

@@ -102,7 +102,7 @@ def acted(node: Node, path: str, clock: Clock) -> Fired:
     return Fired(node.name, max(0, low), max(0, high))
 
 
-class Keeping:
+class DeadMen:
     """One run's files and dead-men on the nodes."""
 
     def __init__(self, site: Site, run: str) -> None:

@@ -45,7 +45,7 @@ _ENDS = "healed at once, the campaign ends"
 
 
 @dataclass(slots=True, eq=False)
-class Standing:
+class StandingFault:
     """An active fault; or a healed inner one, until what it took is back."""
 
     name: str
@@ -76,7 +76,7 @@ class Sentinel:
     def __init__(self, site: Site, stop_asked: Callable[[], str | None]) -> None:
         self.site = site
         self._stop_asked = stop_asked
-        self._standing: list[Standing] = []
+        self._standing: list[StandingFault] = []
         self._forget()
 
     def _forget(self) -> None:
@@ -109,7 +109,7 @@ class Sentinel:
 
     def begin(self, name: str, reach: Reach, at_most: float) -> None:
         """Start watching a fault that may last that many seconds."""
-        self._standing.append(Standing(name, reach, self.site.clock.now().mono + round(at_most * SECOND)))
+        self._standing.append(StandingFault(name, reach, self.site.clock.now().mono + round(at_most * SECOND)))
 
     def end(self, name: str) -> None:
         """Note that a fault was healed. While others are active, what it took may still be returning."""

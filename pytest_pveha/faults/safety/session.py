@@ -23,7 +23,7 @@ from pytest_pveha.errors import (
 )
 from pytest_pveha.faults.fault import Danger, Fault, Reach, planned
 from pytest_pveha.faults.repairs import note_repair
-from pytest_pveha.faults.safety.dead_man import GRACE, Armed, Fired, Keeping
+from pytest_pveha.faults.safety.dead_man import GRACE, Armed, DeadMen, Fired
 from pytest_pveha.faults.safety.sentinel import Sentinel
 from pytest_pveha.observe.answer import cant_tell
 from pytest_pveha.observe.condition import Condition, wait_until
@@ -62,10 +62,10 @@ class Register(Protocol):
 class Session:
     """The faults of one test, which may be nested."""
 
-    def __init__(self, observer: Observer, register: Register, keeping: Keeping) -> None:
+    def __init__(self, observer: Observer, register: Register, dead_men: DeadMen) -> None:
         self._observer = observer
         self._register = register
-        self._keeping = keeping
+        self._dead_men = dead_men
         self._sentinel = Sentinel(observer.site, register.stop_asked)
         self._next: Deadline | None = None
         self.unhealed: list[str] = []
@@ -109,7 +109,7 @@ class Session:
             HealFailed: the fault wasn't seen healed, so the site is dirty. If another error is being raised, this
                 becomes a note on it.
         """
-        observer, keeping = self._observer, self._keeping
+        observer, dead_men = self._observer, self._dead_men
         if (why := self._register.stop_asked()) is not None:
             raise StopAsked(f"stopped: {why}; nothing more is broken")
         plan = {"fault": name, **planned(fault), "trial": trial, "unattended": unattended}
@@ -125,7 +125,7 @@ class Session:
         fired: list[Fired] = []
         try:
             self._chase(observer.site.nodes.names)  # a dead-man of an earlier fault might undo this one
-            armed = _arm(fault, name, plan, observer, keeping, at_most + grace)
+            armed = _arm(fault, name, plan, observer, dead_men, at_most + grace)
             observer.write("fault.arm", {"fault": name, **asdict(armed)})
             _tell_how_few(fault, name, observer, armed)
             # a look may take ten seconds: a trial that it makes longer is over right after it
@@ -141,7 +141,7 @@ class Session:
             observer.remove_listener(self._look)
             try:
                 if armed is not None:
-                    fired = heal(fault, name, observer, keeping)
+                    fired = heal(fault, name, observer, dead_men)
             except (HealFailed, EvidenceError) as dirty:
                 self.unhealed += [name] * isinstance(dirty, HealFailed)
                 if body is None:
@@ -163,7 +163,7 @@ class Session:
 
     def _watch(self) -> None:
         """Check every view while a fault is active or a dead-man is left. Tell the site which nodes not to ask."""
-        if self._sentinel.standing or self._keeping.astray:
+        if self._sentinel.standing or self._dead_men.astray:
             self._observer.add_listener(self._look, first=True)
         else:
             self._observer.remove_listener(self._look)
@@ -173,13 +173,13 @@ class Session:
         if self._sentinel.standing:
             self._sentinel(view)
             self._observer.site.cluster.shun("broken", self._sentinel.lost)
-        if self._keeping.astray and view.membership is not None and (self._next is None or self._next.expired()):
+        if self._dead_men.astray and view.membership is not None and (self._next is None or self._next.expired()):
             self._next = self._observer.site.clock.deadline(CHASE)
             self._chase(name for name, online in view.membership.online.items() if online)
 
     def _chase(self, nodes: Iterable[str]) -> None:
         """Disarm dead-men of healed faults on nodes that are back. Record those that had acted."""
-        for name, fired in self._keeping.chase(nodes).items():
+        for name, fired in self._dead_men.chase(nodes).items():
             tell_fired(self._observer.write, name, fired)
 
 
@@ -193,17 +193,17 @@ def _all_acted(name: str, armed: Armed | None, fired: Sequence[Fired]) -> None:
         )
 
 
-def _arm(fault: Fault, name: str, plan: dict[str, Any], observer: Observer, keeping: Keeping, seconds: float) -> Armed:
+def _arm(fault: Fault, name: str, plan: dict[str, Any], observer: Observer, dead_men: DeadMen, seconds: float) -> Armed:
     """Write the plan to the nodes and arm the dead-men. If that fails, record the fault as not injected."""
     try:
-        keeping.plan(name, plan)
+        dead_men.plan(name, plan)
         observer.look()  # writing to a node that is off takes long, and the site must be watched
-        armed = keeping.arm(name, fault.dead_man(observer, keeping.kept(name)), seconds)
+        armed = dead_men.arm(name, fault.dead_man(observer, dead_men.kept(name)), seconds)
         observer.look()  # arming takes long, too, and this shows the site right before the fault
         return armed
     except BaseException:
         with observer.site.clock.shielded():
-            keeping.disarm(name)
+            dead_men.disarm(name)
             observer.write("fault.close", {"fault": name, "outcome": "not_injected"})
         raise
 
@@ -252,7 +252,7 @@ def tell_fired(write: Write, name: str, fired: Iterable[Fired]) -> None:
         write("fault.fired", dead_man.to_json(name))
 
 
-def heal(fault: Fault, name: str, observer: Observer, keeping: Keeping) -> list[Fired]:
+def heal(fault: Fault, name: str, observer: Observer, dead_men: DeadMen) -> list[Fired]:
     """Heal the fault until that is seen, and disarm its dead-men. Return those that may have acted before.
 
     Signals are held back meanwhile.
@@ -286,7 +286,7 @@ def heal(fault: Fault, name: str, observer: Observer, keeping: Keeping) -> list[
                 note_repair(observer, f"the undo of {name} had no effect, so it was repeated")
             observer.write("fault.healed", {"fault": name, "answer": "yes", "saw": met.saw})
             healed = clock.now().mono
-            fired = keeping.disarm(name, _answering(observer))
+            fired = dead_men.disarm(name, _answering(observer))
             tell_fired(observer.write, name, fired)
             observer.write("fault.close", {"fault": name, "outcome": "healed"})
             return [dead_man for dead_man in fired if not dead_man.after(healed)]

@@ -65,7 +65,7 @@ class OsdMap:
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class CrushPlace:
     """An OSD's place in the CRUSH map."""
 
     where: Mapping[str, str]
@@ -81,7 +81,7 @@ class Place:
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class CrushStep:
     """A choice step of a rule: ``count`` buckets of that type (0: as many as copies; negative: so many fewer)."""
 
     count: int
@@ -95,7 +95,7 @@ class Take:
     root: str
     device_class: str
     """Empty for any class."""
-    steps: tuple[Step, ...]
+    steps: tuple[CrushStep, ...]
 
     @property
     def failure_domain(self) -> str:
@@ -111,7 +111,7 @@ class Take:
 
 
 @dataclass(frozen=True, slots=True)
-class Rule:
+class CrushRule:
     """A CRUSH rule. A rule with several parts takes several times, as in stretch mode with two copies per room."""
 
     id: int
@@ -228,19 +228,19 @@ def _pool(row: JsonObject, profiles: Mapping[str, JsonObject]) -> Pool:
     )
 
 
-def places_of(body: JsonObject) -> dict[int, Place]:
+def places_of(body: JsonObject) -> dict[int, CrushPlace]:
     """Parse ``ceph osd tree``: the place of every OSD below a bucket."""
     rows = {row.id("id"): row for row in body.rows("nodes")}
     children = {number: row.ids("children") for number, row in rows.items() if "children" in row.values}
     below = {child for some in children.values() for child in some}
-    places: dict[int, Place] = {}
+    places: dict[int, CrushPlace] = {}
 
     def walk(number: int, above: Mapping[str, str], depth: int) -> None:
         if number not in rows or depth > _DEEPEST:
             raise ProtocolError(f"{body.where}: bucket or OSD {number} has no parent, or is inside itself")
         row = rows[number]
         if row.word("type") == "osd":
-            places[number] = Place(above, row.word("device_class", ""), row.number("crush_weight"))
+            places[number] = CrushPlace(above, row.word("device_class", ""), row.number("crush_weight"))
             return
         here = {**above, row.word("type"): row.word("name")}
         for child in children.get(number, ()):
@@ -252,23 +252,23 @@ def places_of(body: JsonObject) -> dict[int, Place]:
     return places
 
 
-def rules_of(rows: Iterable[JsonObject]) -> dict[int, Rule]:
+def rules_of(rows: Iterable[JsonObject]) -> dict[int, CrushRule]:
     """Parse ``ceph osd crush rule dump``."""
     return {rule.id: rule for rule in map(_rule, rows)}
 
 
-def _rule(row: JsonObject) -> Rule:
-    parts: list[tuple[str, list[Step]]] = []
+def _rule(row: JsonObject) -> CrushRule:
+    parts: list[tuple[str, list[CrushStep]]] = []
     for step in row.rows("steps"):
         operation = step.word("op")
         if operation == "take":
             parts.append((step.word("item_name"), []))
         elif operation.startswith("choose") and parts:
-            parts[-1][1].append(Step(_signed(step, "num"), step.word("type")))
+            parts[-1][1].append(CrushStep(_signed(step, "num"), step.word("type")))
     if not parts or not all(root and steps for root, steps in parts):
         raise ProtocolError(f"{row.where}: rule {row.word('rule_name', '?')[:60]!r} takes or chooses nothing")
     named = ((*root.partition("~")[::2], tuple(steps)) for root, steps in parts)
-    return Rule(row.count("rule_id"), row.word("rule_name"), tuple(Take(*part) for part in named))
+    return CrushRule(row.count("rule_id"), row.word("rule_name"), tuple(Take(*part) for part in named))
 
 
 def _signed(row: JsonObject, key: str) -> int:

@@ -11,12 +11,12 @@ from typing import Any, Final
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.ceph.maps import (
+    CrushPlace,
+    CrushRule,
     Mons,
     OsdMap,
     OsdUsage,
     Pg,
-    Place,
-    Rule,
     mons_of,
     osd_map_of,
     osd_usage_of,
@@ -31,7 +31,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.wire import ceph_json
 
-PATIENCE: Final = 8
+CEPH_TIMEOUT: Final = 8
 """Seconds that the command may take to find a quorum of mons, and to get its answer."""
 _TIMED_OUT: Final = 124
 """Exit status of ``timeout`` if it had to end the command (timeout(1))."""
@@ -39,7 +39,7 @@ _LARGEST: Final = 64 * 2**20
 """Largest accepted answer in bytes. Ten thousand placement groups take two million."""
 
 
-def words(*command: str, patience: int = PATIENCE) -> tuple[str, ...]:
+def words(*command: str, patience: int = CEPH_TIMEOUT) -> tuple[str, ...]:
     """Return the words of that ``ceph`` command, with a time limit."""
     return ("timeout", str(patience + 2), "ceph", "--connect-timeout", str(patience), *command)
 
@@ -54,12 +54,12 @@ def osd_map(node: Node, deadline: Deadline) -> OsdMap:
     return osd_map_of(_object(node, deadline, "osd", "dump"))
 
 
-def places(node: Node, deadline: Deadline) -> dict[int, Place]:
+def places(node: Node, deadline: Deadline) -> dict[int, CrushPlace]:
     """Return each OSD's place in the CRUSH map."""
     return places_of(_object(node, deadline, "osd", "tree"))
 
 
-def rules(node: Node, deadline: Deadline) -> dict[int, Rule]:
+def rules(node: Node, deadline: Deadline) -> dict[int, CrushRule]:
     """Return the CRUSH rules by number."""
     command = ("osd", "crush", "rule", "dump")
     return rules_of(some_rows(_told(node, deadline, *command), _where(node, command)))
@@ -154,7 +154,7 @@ def _told(node: Node, deadline: Deadline, *command: str) -> Any:
     Raises:
         ProtocolError: no answer in time, as without a quorum of mons, or the answer isn't JSON.
     """
-    patience = max(1, min(PATIENCE, int(deadline.remaining()) - 2))
+    patience = max(1, min(CEPH_TIMEOUT, int(deadline.remaining()) - 2))
     result = node.ssh.run(quote(*words(*command, "-f", "json", patience=patience)), deadline=deadline)
     where = _where(node, command)
     errors = " ".join(result.stderr.decode(errors="replace").split())[:200]

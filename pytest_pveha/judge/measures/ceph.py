@@ -11,7 +11,7 @@ from typing import Any, Final, Protocol
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.intervals import spells_among, spells_of
 from pytest_pveha.judge.measured import Measured, between, counted
-from pytest_pveha.judge.records import SECOND, Seen, Streak, TestFacts, integer, strings
+from pytest_pveha.judge.records import SECOND, Seen, StreakRecord, TestFacts, integer, strings
 from pytest_pveha.judge.registry import UNWATCHED, Definition, Measure
 from pytest_pveha.judge.watched import inside
 
@@ -220,7 +220,7 @@ def _watched(test: TestFacts) -> tuple[int, int]:
     return begin, good[-1].last_end
 
 
-def _check_gaps(good: list[Streak], begin: int, until: int) -> None:
+def _check_gaps(good: list[StreakRecord], begin: int, until: int) -> None:
     last = begin
     for run in good:
         if run.last < begin:

@@ -14,7 +14,7 @@ from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.incident import begin_of, effect_of
 from pytest_pveha.judge.measured import Measured, at_least, between, seconds_down, seconds_up
 from pytest_pveha.judge.outages import LASTING, NOTICED, Outage, asked_by, hidden, outages, readdressed, timing_probes
-from pytest_pveha.judge.records import SECOND, Streak, TestFacts, known, mapping, real
+from pytest_pveha.judge.records import SECOND, StreakRecord, TestFacts, known, mapping, real
 from pytest_pveha.judge.registry import Definition, HasSid, Measure
 
 PAUSING: Final = ("qmsnapshot", "vzsnapshot", "vzdump")
@@ -100,7 +100,7 @@ def _fenced(test: TestFacts, subject: str, begin: int) -> int:
     return min(waits, default=0)
 
 
-def _probes(test: TestFacts, subject: str) -> dict[str, list[Streak]]:
+def _probes(test: TestFacts, subject: str) -> dict[str, list[StreakRecord]]:
     probes = timing_probes(test, subject)
     if not probes:
         raise Inconclusive(f"{subject} was not watched")
@@ -110,7 +110,9 @@ def _probes(test: TestFacts, subject: str) -> dict[str, list[Streak]]:
     return probes
 
 
-def _probe_recovery(test: TestFacts, probe: str, runs: Sequence[Streak], effect: tuple[int, int, int]) -> Recovery:
+def _probe_recovery(
+    test: TestFacts, probe: str, runs: Sequence[StreakRecord], effect: tuple[int, int, int]
+) -> Recovery:
     begin, low, high = effect
     answers, limit = known(runs), test.limit(probe)
     _good_before(probe, answers, begin, limit)
@@ -132,7 +134,7 @@ def _probe_recovery(test: TestFacts, probe: str, runs: Sequence[Streak], effect:
     return Recovery(bad.last, start.first_end)
 
 
-def _good_before(probe: str, answers: Sequence[Streak], begin: int, limit: int) -> None:
+def _good_before(probe: str, answers: Sequence[StreakRecord], begin: int, limit: int) -> None:
     """Return if the probe gave good answers until the fault, else raise Inconclusive.
 
     After the fault nobody can ask an agent for some seconds: the API waits for the node until the cluster misses it.
@@ -147,14 +149,16 @@ def _good_before(probe: str, answers: Sequence[Streak], begin: int, limit: int) 
         raise Inconclusive(f"probe {probe} was not asked in the last {seconds_up(silent):.1f} s before the fault")
 
 
-def _lasting_stretch(answers: Sequence[Streak], first_bad: int, effect_high: int) -> tuple[Streak, list[Streak]]:
+def _lasting_stretch(
+    answers: Sequence[StreakRecord], first_bad: int, effect_high: int
+) -> tuple[StreakRecord, list[StreakRecord]]:
     """Return the last bad streak before the lasting recovery, and the good streaks of that; none if it never came.
 
     Good answers that began before the fault surely took effect, and didn't last to the end, don't count: they may be
     from before the fault.
     """
     bad = answers[first_bad]
-    stretch: list[Streak] = []
+    stretch: list[StreakRecord] = []
     for run in answers[first_bad + 1 :]:
         if run.answer == "good":
             stretch.append(run)
@@ -165,7 +169,7 @@ def _lasting_stretch(answers: Sequence[Streak], first_bad: int, effect_high: int
     return bad, stretch
 
 
-def _surely_good(probe: str, stretch: Sequence[Streak], limit: int) -> Streak:
+def _surely_good(probe: str, stretch: Sequence[StreakRecord], limit: int) -> StreakRecord:
     """Return the first good streak that no gap follows for ten seconds, or until the answers end."""
     start = stretch[0]
     for left, right in pairwise(stretch):
@@ -278,19 +282,19 @@ def downtime(guests: Iterable[HasSid]) -> Measure:
     return Measure(guests=tuple(guests))
 
 
-def _could_not_ask(runs: Sequence[Streak], span: tuple[int, int]) -> bool:
+def _could_not_ask(runs: Sequence[StreakRecord], span: tuple[int, int]) -> bool:
     """Return whether the span has no answer because nobody could ask, such as while the cluster's API hangs."""
     return any(run.answer == "unknown" and span[0] <= run.first <= span[1] for run in runs)
 
 
-def _from_last_answer(runs: Sequence[Streak], outage: Outage) -> Outage:
+def _from_last_answer(runs: Sequence[StreakRecord], outage: Outage) -> Outage:
     """Accept a gap before an agent's outage if the API failed meanwhile. The upper bound counts the whole gap."""
     if outage.start_low is not None and _could_not_ask(runs, (outage.start_low, outage.start_high)):
         return replace(outage, covered_start=True)
     return outage
 
 
-def _unseen(test: TestFacts, last: Streak, limit: int) -> int:
+def _unseen(test: TestFacts, last: StreakRecord, limit: int) -> int:
     """Return for how long (ns) the subject had no answer before the last claim; 0 if that is within the limit."""
     silent = 0 if test.claimed_until is None else test.claimed_until - last.last_end
     return silent if silent > limit else 0

@@ -13,7 +13,7 @@ from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.incident import effect_of
 from pytest_pveha.judge.measured import Measured, at_least, between, counted
 from pytest_pveha.judge.measures import durations
-from pytest_pveha.judge.records import Fault, Seen, TestFacts, mapping, strings, text
+from pytest_pveha.judge.records import FaultRecord, Seen, TestFacts, mapping, strings, text
 from pytest_pveha.judge.registry import UNWATCHED, Definition, HasName, HasSid, Measure
 
 Params = Mapping[str, Any]
@@ -273,7 +273,7 @@ def _node(params: Params) -> str:
     return node
 
 
-def _fault(test: TestFacts) -> Fault:
+def _fault(test: TestFacts) -> FaultRecord:
     fault = test.fault()
     if fault is None:
         raise Inconclusive("the test broke nothing, so there is nothing to measure from")

@@ -14,7 +14,7 @@ from pytest_pveha.judge.deaths import death_if_seen
 from pytest_pveha.judge.incident import cut_of
 from pytest_pveha.judge.intervals import Span, Spell, changes, shared, spells_of
 from pytest_pveha.judge.measured import Measured, between, counted
-from pytest_pveha.judge.records import Fault, Seen, TestFacts, strings
+from pytest_pveha.judge.records import FaultRecord, Seen, TestFacts, strings
 from pytest_pveha.judge.registry import Definition, HasName, Measure, names
 from pytest_pveha.judge.watched import BLIND, answered_since, inside, watched_since
 
@@ -46,7 +46,7 @@ def both_quorate(one: Iterable[HasName], other: Iterable[HasName]) -> Measure:
     return Measure(params={"one": names(one), "other": names(other)})
 
 
-def _quorate(test: TestFacts, node: str, fault: Fault, heal: int) -> list[Spell]:
+def _quorate(test: TestFacts, node: str, fault: FaultRecord, heal: int) -> list[Spell]:
     """Return when the node called itself quorate between the fault and its heal."""
     begin = 0 if fault.before is None else fault.before
     if not answered_since(test, node, begin):

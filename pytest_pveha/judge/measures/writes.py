@@ -39,7 +39,7 @@ RATE: Final = 0.001
 
 
 @dataclass(frozen=True, slots=True)
-class Reading:
+class WritesReading:
     """One reading of one incarnation's writes."""
 
     asked: int
@@ -61,7 +61,7 @@ class Life:
     """One incarnation of a guest, with its readings in order."""
 
     name: str
-    readings: list[Reading] = field(default_factory=list)
+    readings: list[WritesReading] = field(default_factory=list)
 
     def offset(self) -> tuple[int, int]:
         """Return by how much our clock is ahead of its uptime (ns), by all readings: least and greatest."""
@@ -289,7 +289,7 @@ def _ended(test: TestFacts, subject: str, life: Life, later: Life) -> int | None
     return until if any(last.answered < spell.begin[0] <= end for spell in spells) else end
 
 
-def _longest(reading: Reading, drift: tuple[int, int], life: Life, begin: int) -> list[Measured]:
+def _longest(reading: WritesReading, drift: tuple[int, int], life: Life, begin: int) -> list[Measured]:
     """Return the longest finished gap in one reading; nothing if it has none since the fault."""
     low_off, high_off = drift
     gaps = [stop - start for start, stop in reading.long if life.seen and life.ours(stop)[1] >= begin]
@@ -303,7 +303,7 @@ def _longest(reading: Reading, drift: tuple[int, int], life: Life, begin: int) -
     return [Measured(seconds_down((low + high) // 2), seconds_down(low), seconds_up(high), "s")]
 
 
-def _unfinished(last: Reading, drift: tuple[int, int], life: Life, ended: int | None) -> list[Measured]:
+def _unfinished(last: WritesReading, drift: tuple[int, int], life: Life, ended: int | None) -> list[Measured]:
     """Return the gap that was not over at the last reading of a life. Other gaps are in the next reading."""
     since = _since_last(last)
     if since + min(0, drift[1]) <= SECOND or last.last_ack is None:  # time by which the guest's clock jumped is no gap
@@ -315,12 +315,12 @@ def _unfinished(last: Reading, drift: tuple[int, int], life: Life, ended: int | 
     return [Measured(None, seconds_down(least), seconds_up(most), "s")]
 
 
-def _since_last(reading: Reading) -> int:
+def _since_last(reading: WritesReading) -> int:
     """Return the time (ns) from the last acknowledged write to the reading, by the guest's clock."""
     return 0 if reading.uptime is None or reading.last_ack is None else reading.uptime - reading.last_ack
 
 
-def _drift(readings: list[Reading], index: int) -> tuple[int, int]:
+def _drift(readings: list[WritesReading], index: int) -> tuple[int, int]:
     """Return by how much our clock advanced more than the guest's since the last reading: least and greatest (ns)."""
     before = [reading for reading in readings[:index] if reading.uptime is not None][::-1]
     after = [reading for reading in readings[index:] if reading.uptime is not None]
@@ -331,7 +331,7 @@ def _drift(readings: list[Reading], index: int) -> tuple[int, int]:
     return is_low - was_high, is_high - was_low
 
 
-def _ahead(readings: list[Reading]) -> tuple[int, int]:
+def _ahead(readings: list[WritesReading]) -> tuple[int, int]:
     """Return by how much our clock is ahead of the guest's at the first of these readings: least and greatest (ns).
 
     The other readings narrow the bounds as long as they agree. Those with a quick answer are the most exact.
@@ -454,7 +454,7 @@ def rebuild_slowdown(guests: Iterable[HasCanary], why_not: str = "") -> Measure:
 
 
 def _slower(
-    test: TestFacts, subject: str, readings: list[Reading], when: str, word: str, enough: int = ENOUGH
+    test: TestFacts, subject: str, readings: list[WritesReading], when: str, word: str, enough: int = ENOUGH
 ) -> Measured:
     begin = _begin(test)
     first = [reading for life in _lives(test, subject) for reading in life.readings if reading.answered <= begin]
@@ -471,7 +471,7 @@ def write_ratio(before: tuple[float, float], after: tuple[float, float], word: s
     return Measured(after[0] / before[0] if before[0] else None, low, high, "times", about=means)
 
 
-def _readings_with_spans(test: TestFacts, subject: str) -> list[tuple[Reading, tuple[int, int]]]:
+def _readings_with_spans(test: TestFacts, subject: str) -> list[tuple[WritesReading, tuple[int, int]]]:
     """Return each reading, with the moments (mono ns) between which its writes were acknowledged.
 
     For an incarnation's first reading the first moment is unknown, and therefore 0.
@@ -502,7 +502,7 @@ def _rebuilt(test: TestFacts, span: tuple[int, int], *, all_: bool = False) -> b
     return any(possibly[0] < span[1] and span[0] < possibly[1] for _, possibly in _rebuilds(test))
 
 
-def _mean(readings: list[Reading], subject: str, when: str, enough: int) -> tuple[float, float]:
+def _mean(readings: list[WritesReading], subject: str, when: str, enough: int) -> tuple[float, float]:
     spread: Counter[int] = Counter()
     for reading in readings:  # a write that hung counts as a stall
         spread.update({size: times for size, times in reading.took.items() if size * STEP < SECOND})
@@ -598,11 +598,11 @@ def _read_lives(test: TestFacts, subject: str) -> list[Life]:
     return list(lives.values())
 
 
-def _reading(line: Mapping[str, Any]) -> Reading:
+def _reading(line: Mapping[str, Any]) -> WritesReading:
     def whole(key: str) -> int:
         return max(0, integer(line.get(key)) or 0)
 
-    return Reading(
+    return WritesReading(
         asked=_at(line, "asked"),
         answered=_at(line, "answered"),
         uptime=integer(line.get("uptime")) if line.get("mine") is True else None,

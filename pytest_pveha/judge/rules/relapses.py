@@ -9,7 +9,7 @@ from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge import scene
 from pytest_pveha.judge.guest_history import touches
 from pytest_pveha.judge.intervals import Span
-from pytest_pveha.judge.records import NEVER, SECOND, Fault, TestFacts
+from pytest_pveha.judge.records import NEVER, SECOND, FaultRecord, TestFacts
 from pytest_pveha.judge.rules.rule import Breach, rule
 
 WHILE_ALIVE: Final = 20 * SECOND
@@ -65,7 +65,7 @@ def _costly(test: TestFacts, sid: str) -> list[int]:
     moves, nodes = history.moves(test, sid), set(scene.nodes(test))
     also_reset = scene.reset(test).difference(*(fault.down for fault in test.faults))
 
-    def costs(fault: Fault, begin: int) -> bool:
+    def costs(fault: FaultRecord, begin: int) -> bool:
         end = fault.heal_at or NEVER
         if nodes.intersection(fault.down):
             places = {scene.running(test)[sid], *history.places(test, sid, until=end)}

@@ -191,10 +191,10 @@ def unread(found: Configured, now: Configured) -> list[str]:
     return [*lost, *(["the cluster's files"] if _FILES in found and _FILES not in now else []), *["pools"] * pools]
 
 
-def writes(observer: Observer, since: float) -> tuple[list[configuration.Write], list[str]]:
+def writes(observer: Observer, since: float) -> tuple[list[configuration.ChangeRequest], list[str]]:
     """Return the requests that changed something since then (epoch s), and the logs that couldn't be read."""
     site, unread = observer.site, []
-    found: list[configuration.Write] = []
+    found: list[configuration.ChangeRequest] = []
     for node in site.nodes:
         try:
             found += configuration.writes(node, since - SLACK, site.clock.deadline(READING))
@@ -226,7 +226,7 @@ def by_whom(observer: Observer, since: float, differing: Iterable[Change]) -> tu
 
 
 def _makers(
-    change: Change, writes: Iterable[configuration.Write], tasks: Iterable[tuple[str, str, str]]
+    change: Change, writes: Iterable[configuration.ChangeRequest], tasks: Iterable[tuple[str, str, str]]
 ) -> Iterator[str]:
     kind, colon, vmid = change.part.partition(":")
     migrations = []
@@ -257,7 +257,7 @@ def _makers(
     yield from migrations  # last, because most of them change no disk
 
 
-def _about(write: configuration.Write, item: str) -> bool:
+def _about(write: configuration.ChangeRequest, item: str) -> bool:
     """Whether the request may have changed that setting. A disk that is taken away becomes another's: ``unused0``."""
     item = item.removesuffix(OPTIONS)
     along = f"{DISK.pattern}|cdrom" if DISK.fullmatch(item) else _SET_ALONG.get(item, "")
@@ -265,7 +265,7 @@ def _about(write: configuration.Write, item: str) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class Comparison:
+class ConfigurationChanges:
     """What differs from how the site was found, in words."""
 
     lost: tuple[str, ...] = ()
@@ -278,7 +278,7 @@ class Comparison:
     """Logs that might have explained more."""
 
 
-def compare(observer: Observer, found: Configured, since: float, now: Configured) -> Comparison:
+def compare(observer: Observer, found: Configured, since: float, now: Configured) -> ConfigurationChanges:
     """Compare what is configured with how it was found at that time (epoch s of our clock)."""
     differing = changes(found, now)
     makers, unread = by_whom(observer, since, differing)
@@ -287,7 +287,7 @@ def compare(observer: Observer, found: Configured, since: float, now: Configured
     open_questions = [change for change in rest if change.is_of_file]
     theirs = [f"{change.in_words} ({who})" for change, who in makers.items()]
     better = [change.in_words for change in rest if change not in lost and change not in open_questions]
-    return Comparison(
+    return ConfigurationChanges(
         tuple(change.in_words for change in lost),
         tuple(change.in_words for change in open_questions),
         (*theirs, *better),

@@ -26,7 +26,7 @@ LOOKS = 3
 """How often a page is read at first. What differs between these answers isn't compared later."""
 APART = 1.0
 """Seconds between these looks."""
-PATIENCE = 4.0
+GUEST_TIMEOUT = 4.0
 """Seconds for an answer of a guest."""
 CLOCK = 10.0
 """Seconds by which a guest's clock may differ from ours."""
@@ -92,7 +92,7 @@ def _shown(observer: Observer, page: Page) -> tuple[frozenset[str], str] | None:
     """Return the page's texts and whose certificate its server has; None if it doesn't answer as it should."""
     clock = observer.site.clock
     try:
-        answer = page.get(clock, clock.deadline(PATIENCE))
+        answer = page.get(clock, clock.deadline(GUEST_TIMEOUT))
     except SiteError:
         return None
     if answer.status != page.expect:
@@ -134,8 +134,8 @@ def _inside(observer: Observer, guest: Guest, node: str) -> tuple[str | None, fl
     if not isinstance(agent, Agent):
         return None, None
     try:
-        name = agent.host_name(site.clock.deadline(PATIENCE))
-        told, asked, answered = agent.time(site.clock.deadline(PATIENCE))
+        name = agent.host_name(site.clock.deadline(GUEST_TIMEOUT))
+        told, asked, answered = agent.time(site.clock.deadline(GUEST_TIMEOUT))
     except SiteError:
         return None, None
     return name, (told - (asked.utc + answered.utc) / 2) / SECOND

@@ -18,7 +18,7 @@ from pytest_pveha.observe.state import configuration, settings
 from pytest_pveha.observe.storages import at_hand
 from pytest_pveha.record.journal import BY_OTHERS
 
-PATIENCE = 60.0
+RETRY_FOR = 60.0
 """Seconds for which a site that answered before is asked again."""
 
 _WATCHDOG = is_active("watchdog-mux")
@@ -71,7 +71,7 @@ def take(observer: Observer) -> Snapshot:
     return closer(observer, outline(observer))
 
 
-def patiently(observer: Observer) -> Snapshot:
+def take_with_retries(observer: Observer) -> Snapshot:
     """Take a snapshot, and try again for a minute: one late answer must not end a run of hours."""
     snapshots: list[Snapshot] = []
 
@@ -80,7 +80,7 @@ def patiently(observer: Observer) -> Snapshot:
         return yes("all of it answers")
 
     try:
-        wait_until(Condition("the site seen whole", ask), PATIENCE, observer)
+        wait_until(Condition("the site seen whole", ask), RETRY_FOR, observer)
     except CantTell as error:
         raise SiteError(error.last_seen) from error
     return snapshots[0]

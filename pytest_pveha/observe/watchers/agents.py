@@ -11,7 +11,7 @@ from pytest_pveha.observe.observer import READ, Observer
 EVERY: Final = 4
 """Seconds between two questions to a guest: seldom enough for the API, and often enough to see an outage of five
 seconds."""
-PATIENCE: Final = 3.7
+AGENT_TIMEOUT: Final = 3.7
 """Seconds for an answer."""
 
 
@@ -38,7 +38,7 @@ class AgentProbe:
             node = self._node or site.cluster.guests(site.clock.deadline(READ))[self.subject].node
             if node not in self._inside:
                 self._inside[node] = site.inside(self.subject, node)
-            self._inside[node].ping(site.clock.deadline(PATIENCE))
+            self._inside[node].ping(site.clock.deadline(AGENT_TIMEOUT))
         except (AgentAway, SiteError, KeyError) as error:
             self._node = ""  # the guest may have moved
             if isinstance(error, AgentAway) or self._lost(node):

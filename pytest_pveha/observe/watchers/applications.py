@@ -10,7 +10,7 @@ from pytest_pveha.observe.observer import Observer
 
 EVERY: Final = 2
 """Seconds between two questions: a page is work for its server."""
-PATIENCE: Final = 3.5
+APPLICATION_TIMEOUT: Final = 3.5
 """Seconds for an answer: a guest that has just booted is slow."""
 
 
@@ -29,7 +29,7 @@ class PageProbe:
     def ask(self) -> tuple[str, str]:
         """Return ``bad`` for another status or no answer, ``unknown`` if this machine cannot ask."""
         try:
-            status = self._page.status(self._clock, self._clock.deadline(PATIENCE))
+            status = self._page.status(self._clock, self._clock.deadline(APPLICATION_TIMEOUT))
         except (Unreachable, ProtocolError) as error:
             return "bad", str(error)
         except SiteError as error:
@@ -52,6 +52,6 @@ class EchoProbe:
     def ask(self) -> tuple[str, str]:
         """Return ``unknown`` if this machine cannot send an echo."""
         try:
-            return "good" if self._host.echoes(self._clock, self._clock.deadline(PATIENCE)) else "bad", ""
+            return "good" if self._host.echoes(self._clock, self._clock.deadline(APPLICATION_TIMEOUT)) else "bad", ""
         except SiteError as error:
             return "unknown", str(error)

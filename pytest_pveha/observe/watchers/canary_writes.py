@@ -33,7 +33,7 @@ REBUILDING: Final = "ceph/rebuilding"
 """The name under which the observer notes whether Ceph is rebuilding copies."""
 AGAIN: Final = 5
 """Seconds until a canary that did not answer is asked again, and in which readers follow a new pace."""
-PATIENCE: Final = 5.0
+CANARY_TIMEOUT: Final = 5.0
 """Seconds for each answer from inside a guest."""
 MOST: Final = 64 * 1024 * 1024
 """Most bytes of a ledger that is read as a whole."""
@@ -49,7 +49,7 @@ GIVE_UP: Final = 180
 """Seconds in which a canary must answer at the end, so that our program can be removed from it."""
 
 
-class Ledger:
+class CanaryWrites:
     """What all canaries write during one test."""
 
     def __init__(self, observer: Observer, run: str) -> None:
@@ -299,7 +299,7 @@ class Reader:
         return sum((Counter(dict(summary["took"])) for summary in DurableWrites().add(text, state)), Counter[int]())
 
     def compare(self, copy: str, node: str) -> None:
-        """See ``Ledger.look_into``."""
+        """See ``CanaryWrites.look_into``."""
         canary = Canary(self._site.inside(copy, node), self._guest.canary_folder, self._run)
         state = canary.digest(self._deadline(), self._writes.size)
         there = DurableWrites.of(self._read_all(canary))
@@ -345,7 +345,7 @@ class Reader:
         return Canary(self._site.inside(self._guest.sid, node), self._guest.canary_folder, self._run)
 
     def _deadline(self) -> Deadline:
-        return self._clock.deadline(PATIENCE)
+        return self._clock.deadline(CANARY_TIMEOUT)
 
     def _write_about(self, event: str, state: WriterStatus, **data: Any) -> None:
         more = {"incarnation": state.incarnation, "uptime": state.uptime, **data}

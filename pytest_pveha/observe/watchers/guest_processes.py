@@ -26,7 +26,7 @@ OFTEN = 5 * SECOND
 BOOTED = 60 * SECOND
 """Nanoseconds for which a node counts as just booted."""
 
-PATIENCE = 5.0
+PROCESSES_TIMEOUT = 5.0
 """Seconds for each answer."""
 
 
@@ -96,7 +96,7 @@ class GuestProcesses:
         try:
             if node.name in self._silent and node.addresses and not answering(self._clock, node.addresses):
                 raise Unreachable(f"{node.name} is still silent")
-            processes = node.processes(self._clock.deadline(PATIENCE))
+            processes = node.processes(self._clock.deadline(PROCESSES_TIMEOUT))
         except SiteError:
             self._streaks.add(node.name, "bad", asked, self._clock.now().mono)
             if node.name not in self._silent:

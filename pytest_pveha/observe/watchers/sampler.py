@@ -27,7 +27,7 @@ _RESET = struct.pack("ii", 1, 0)
 """Close connections with a reset, so that ten probes a second leave no sockets in TIME_WAIT."""
 LEAST = 4
 """Every question has at least this part of a period for its answer, however late it was sent."""
-PATIENCE = SECOND * 9 // 10
+PROBE_TIMEOUT = SECOND * 9 // 10
 """Nanoseconds for an answer: less than a second, after which the kernel would send the question again (TCP's first
 retransmission, RFC 6298), and its moment would be unknown."""
 MOST_OPEN = 500
@@ -38,7 +38,7 @@ OVERDUE = FAST // 2
 
 
 @dataclass(frozen=True, slots=True)
-class Probe:
+class PortTarget:
     """A TCP port that accepts connections while its subject lives. ``slow`` ones are never asked faster than 1 Hz."""
 
     name: str
@@ -52,7 +52,7 @@ class Probe:
 class _Question:
     """One connect, and its result."""
 
-    probe: Probe
+    probe: PortTarget
     due: int
     sent: int
     sock: socket.socket | None = None
@@ -66,7 +66,7 @@ class _Question:
     end: int = 0
 
 
-def asked_once(clock: Clock, probes: list[Probe], seconds: float) -> dict[str, tuple[str, str]]:
+def asked_once(clock: Clock, probes: list[PortTarget], seconds: float) -> dict[str, tuple[str, str]]:
     """Ask each probe once. Return its answer by its name, ``good``, ``bad`` or ``unknown``, and what was seen."""
     for host, port in {(probe.host, probe.port) for probe in probes}:
         learn(host, port)
@@ -83,7 +83,7 @@ class Sampler:
         self,
         clock: Clock,
         write: Write,
-        changed: Callable[[Probe, str, int], None] = lambda probe, answer, first: None,
+        changed: Callable[[PortTarget, str, int], None] = lambda probe, answer, first: None,
         *,
         fast: int = FAST,
     ) -> None:
@@ -92,7 +92,7 @@ class Sampler:
         self._clock = clock
         self._write = write
         self._changed = changed
-        self._probes: list[Probe] = []
+        self._probes: list[PortTarget] = []
         self._streaks: dict[str, Streak] = {}
         self._questions: dict[str, deque[_Question]] = {}
         """Each probe's questions in their order, until they and all before them are answered."""
@@ -106,7 +106,7 @@ class Sampler:
         self._lock = threading.Lock()
         self._flushed: set[str] = set()
 
-    def watch(self, probes: list[Probe]) -> None:
+    def watch(self, probes: list[PortTarget]) -> None:
         """Ask these probes from now on. One that is asked already may get another host, but never becomes slow."""
         with self._lock:
             if not self._probes:
@@ -123,7 +123,7 @@ class Sampler:
                         "subject": probe.subject,
                         "what": "tcp",
                         "period_ms": SLOW // 1_000_000,
-                        "patience_ms": PATIENCE // 1_000_000,
+                        "patience_ms": PROBE_TIMEOUT // 1_000_000,
                     },
                 )
                 self._probes.append(probe)
@@ -199,7 +199,7 @@ class Sampler:
             tick += 1
             due = self._next_turn(due, period)
         if self._questions:
-            self._listen(due, max(questions[-1].sent for questions in self._questions.values()) + PATIENCE)
+            self._listen(due, max(questions[-1].sent for questions in self._questions.values()) + PROBE_TIMEOUT)
             self._settle()
         with self._lock:
             self._mark()
@@ -217,7 +217,7 @@ class Sampler:
             self._clock.sleep_until(due)
         return due
 
-    def _ask(self, probes: list[Probe], due: int, until: int) -> None:
+    def _ask(self, probes: list[PortTarget], due: int, until: int) -> None:
         """Ask each probe once, and wait for the answers until then."""
         self._send(probes, due)
         self._listen(due, until)
@@ -227,9 +227,9 @@ class Sampler:
     def _patience(self) -> int:
         """Nanoseconds for an answer with this many probes, at this pace."""
         room = MOST_OPEN * self._period // max(len(self._probes), 1)
-        return min(PATIENCE, max(room, self._period))
+        return min(PROBE_TIMEOUT, max(room, self._period))
 
-    def _send(self, probes: list[Probe], due: int) -> None:
+    def _send(self, probes: list[PortTarget], due: int) -> None:
         for probe in probes:
             question = _Question(probe, due, self._clock.now().mono)
             self._questions.setdefault(probe.name, deque()).append(question)
@@ -345,6 +345,6 @@ class Sampler:
         self._took.clear()
         self._since = until
 
-    def _flush(self, probe: Probe) -> None:
+    def _flush(self, probe: PortTarget) -> None:
         if (streak := self._streaks.pop(probe.name, None)) is not None:
             self._write("samples", streak.to_json(probe.name, probe.subject))

@@ -18,7 +18,7 @@ from typing import Any, Protocol
 
 from pytest_pveha.clock import SECOND, Clock, LiveClock
 from pytest_pveha.inventory.secrets import without_secrets
-from pytest_pveha.observe.watchers.sampler import FAST, SLOW, Probe, Sampler
+from pytest_pveha.observe.watchers.sampler import FAST, SLOW, PortTarget, Sampler
 from pytest_pveha.record.journal import Write
 
 FIRST = -10
@@ -33,7 +33,7 @@ class Sampling(Protocol):
 
     @property
     def alive(self) -> bool: ...
-    def watch(self, probes: list[Probe]) -> None: ...
+    def watch(self, probes: list[PortTarget]) -> None: ...
     def fast(self) -> None: ...
     def slow(self) -> None: ...
     def mark(self) -> None: ...
@@ -69,7 +69,7 @@ class SamplerProcess:
         """Whether any probe is being asked."""
         return self._process is not None and self._process.poll() is None
 
-    def watch(self, probes: list[Probe]) -> None:
+    def watch(self, probes: list[PortTarget]) -> None:
         """Ask these probes from now on."""
         if self._process is None:
             self._start()
@@ -179,7 +179,7 @@ def main() -> int:
         for line in sys.stdin:
             command = json.loads(line)
             if "watch" in command:
-                asking.watch([Probe(**probe) for probe in command["watch"]])
+                asking.watch([PortTarget(**probe) for probe in command["watch"]])
             elif "mark" in command:
                 asking.mark()
             else:

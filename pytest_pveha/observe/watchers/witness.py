@@ -17,7 +17,7 @@ from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.watchers.polling import EVERY, Turns
 from pytest_pveha.observe.watchers.streaks import Streaks
 
-PATIENCE = 2.0
+WITNESS_TIMEOUT = 2.0
 """Seconds for each answer: a dead node must not delay the others."""
 
 STARVING = 30 * SECOND
@@ -54,7 +54,7 @@ class Witness:
         self._streaks.stop()
 
     def _ask(self, node: Node) -> None:
-        answers = node.ask_all(self._clock.deadline(PATIENCE), PROCESSES, corosync.QUORUM)
+        answers = node.ask_all(self._clock.deadline(WITNESS_TIMEOUT), PROCESSES, corosync.QUORUM)
         processes = answers.of(PROCESSES)
         self._observer.note_processes(node, processes)
         # without an answer of corosync it is not known whether the node is quorate
@@ -77,8 +77,10 @@ class Witness:
     def _note_warnings(self, node: Node) -> None:
         """Write when watchdog-mux warned that it is not fed, by our clock. The node may lose these lines in a reset."""
         try:
-            offset = node.clock_offset(self._clock.deadline(PATIENCE))
-            lines = node.journal(self._observer.incident.since, ("watchdog-mux",), self._clock.deadline(PATIENCE))
+            offset = node.clock_offset(self._clock.deadline(WITNESS_TIMEOUT))
+            lines = node.journal(
+                self._observer.incident.since, ("watchdog-mux",), self._clock.deadline(WITNESS_TIMEOUT)
+            )
         except SiteError:
             return
         now = self._clock.now()

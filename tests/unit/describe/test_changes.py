@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.describe.changes import Change, apply, changes
+from pytest_pveha.describe.changes import InventoryChange, apply, changes
 from pytest_pveha.describe.draft import Draft, by_id
 from pytest_pveha.describe.files import data_of, record_of, recorded, replace, updated, write_new
 from pytest_pveha.describe.forwards import Forwards
@@ -106,7 +106,7 @@ def test_comments_below_a_removed_guest_stay(tmp_path: Path) -> None:
     guest = "  - id: vm:103\n    tier: gold\n    probes:\n      - {agent: true}\n"
     after = WRITTEN.replace("objectives:", "\n# agreed with the shop's team\nobjectives:")
     path.write_text(after.replace("\n# agreed", f"{guest}\n# agreed"))
-    text = updated(path, [Change(("guests", "vm:103"), {"tier": "gold"}, None)], now())
+    text = updated(path, [InventoryChange(("guests", "vm:103"), {"tier": "gold"}, None)], now())
     assert "vm:103" not in text
     assert "\n\n# agreed with the shop's team\nobjectives:" in text
 
@@ -116,7 +116,7 @@ def test_an_update_that_would_break_the_inventory_is_refused(tmp_path: Path) -> 
     path = tmp_path / "lab.yml"
     path.write_text(WRITTEN)
     with pytest.raises(InventoryError, match=r"tier lead is not in objectives\.tiers"):
-        updated(path, [Change(("guests", "vm:101", "tier"), "gold", "lead")], now())
+        updated(path, [InventoryChange(("guests", "vm:101", "tier"), "gold", "lead")], now())
     assert path.read_text() == WRITTEN
 
 

@@ -16,7 +16,7 @@ from pytest_pveha.clock import Clock, LiveClock
 from pytest_pveha.errors import PreflightRefused, Unreachable
 from pytest_pveha.faults.ceph import CephNetworkCut, NooutSet, OsdKilled, OsdLost
 from pytest_pveha.faults.fault import Fault
-from pytest_pveha.faults.verbs import Faults, Run
+from pytest_pveha.faults.verbs import Faults, FaultScenario
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ceph.daemon import OsdDaemon
 from pytest_pveha.handles.guest import Nodes
@@ -137,7 +137,7 @@ def test_what_could_go_wrong_is_not_begun(fault: Fault, site: Observer, words: s
 
 def test_an_osd_that_nobody_knows_is_not_broken() -> None:
     """Its weight could not be put back."""
-    run = cast("Run", SimpleNamespace(site=observer().site, observer=observer()))
+    run = cast("FaultScenario", SimpleNamespace(site=observer().site, observer=observer()))
     with pytest.raises(PreflightRefused, match=r"Ceph knows no osd\.77, so nothing was broken"):
         Faults(run).osd_lost(OsdDaemon(77, "ceph1"))
 

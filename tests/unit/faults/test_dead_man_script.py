@@ -11,7 +11,7 @@ import pytest
 from pytest_pveha.clock import SECOND, Deadline, Instant, LiveClock
 from pytest_pveha.errors import PreflightRefused, ProtocolError, SiteError, Unreachable
 from pytest_pveha.faults.fault import DeadMan, Undo
-from pytest_pveha.faults.safety.dead_man import ACT, Armed, Fired, Keeping, remembered
+from pytest_pveha.faults.safety.dead_man import ACT, Armed, DeadMen, Fired, remembered
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node, Uptime, uptime_of
 from pytest_pveha.handles.shell import quote
@@ -87,7 +87,7 @@ def at(seconds: float) -> Instant:
     return replace(START, mono=round(seconds * SECOND))
 
 
-def keeping(*hosts: Host, lost: Iterable[str] = ()) -> Keeping:
+def dead_men_of(*hosts: Host, lost: Iterable[str] = ()) -> DeadMen:
     @dataclass
     class Cluster:
         shunned: frozenset[str]
@@ -99,7 +99,7 @@ def keeping(*hosts: Host, lost: Iterable[str] = ()) -> Keeping:
         cluster: Cluster
 
     nodes = Nodes([cast("Node", host) for host in hosts])
-    return Keeping(cast("Site", Place(nodes, LiveClock(), Cluster(frozenset(lost)))), "0a1b2c3d")
+    return DeadMen(cast("Site", Place(nodes, LiveClock(), Cluster(frozenset(lost)))), "0a1b2c3d")
 
 
 def two_of(*hosts: Host, lasting: bool) -> DeadMan:
@@ -112,17 +112,17 @@ def two_of(*hosts: Host, lasting: bool) -> DeadMan:
 def test_who_is_kept_away_is_written_to_only_if_it_takes_him() -> None:
     """A node that a fault in force has taken is waited for where the others are no majority of all."""
     away = Host("pve3")
-    assert keeping(Host("pve1"), Host("pve2"), away, lost=["pve3"]).plan("guest-killed-2", {}) == ["pve1", "pve2"]
-    assert keeping(Host("pve1"), away, lost=["pve3"]).plan("guest-killed-2", {}) == ["pve1", "pve3"]
+    assert dead_men_of(Host("pve1"), Host("pve2"), away, lost=["pve3"]).plan("guest-killed-2", {}) == ["pve1", "pve2"]
+    assert dead_men_of(Host("pve1"), away, lost=["pve3"]).plan("guest-killed-2", {}) == ["pve1", "pve3"]
     away.reached = False
     with pytest.raises(PreflightRefused, match="lies on 1 of 2 nodes, which is no majority"):
-        keeping(Host("pve1"), away, lost=["pve3"]).plan("guest-killed-2", {})
+        dead_men_of(Host("pve1"), away, lost=["pve3"]).plan("guest-killed-2", {})
 
 
 def test_the_first_that_can_are_armed() -> None:
     """Who lacks the tool is passed over, where another has it."""
     hosts = (Host("n1"), Host("n2", tool=False), Host("n3"), Host("n4"))
-    armed = keeping(*hosts).arm("power-cut-1", two_of(*hosts, lasting=True), 60)
+    armed = dead_men_of(*hosts).arm("power-cut-1", two_of(*hosts, lasting=True), 60)
     assert armed == Armed(("n1", "n3"), 60, outlives_reboot=True)
 
 
@@ -140,7 +140,7 @@ def test_a_room_of_slow_bmcs_leaves_time_to_arm() -> None:
             self.until = deadline.mono
 
     hosts = (Slow("n1"), Slow("n2"))
-    keeping(*hosts).arm("room-power-cut-1", two_of(*hosts, lasting=True), 60)
+    dead_men_of(*hosts).arm("room-power-cut-1", two_of(*hosts, lasting=True), 60)
     assert all(host.until >= host.checked + round(ACT * SECOND) for host in hosts)
 
 
@@ -148,7 +148,7 @@ def test_one_that_could_is_too_few_while_others_live() -> None:
     """If that one failed, too, nobody would undo what outlives a restart."""
     hosts = (Host("n1"), Host("n2", tool=False))
     with pytest.raises(PreflightRefused) as refused:
-        keeping(*hosts).arm("power-cut-1", two_of(*hosts, lasting=True), 60)
+        dead_men_of(*hosts).arm("power-cut-1", two_of(*hosts, lasting=True), 60)
     assert str(refused.value) == (
         "2 nodes must be able to undo power-cut-1 if we died, and only n1 would, so nothing was broken: "
         "node n2: ipmitool: command not found"
@@ -158,24 +158,24 @@ def test_one_that_could_is_too_few_while_others_live() -> None:
 def test_one_is_enough_for_what_lasts_where_our_own_fault_keeps_the_other_away() -> None:
     """A second fault inside of the first; what a reset ends is undone by each node for itself, and needs them all."""
     hosts = (Host("n1"), Host("n2", reached=False))
-    armed = keeping(*hosts, lost=["n2"]).arm("osd-stopped-1", two_of(*hosts, lasting=True), 60)
+    armed = dead_men_of(*hosts, lost=["n2"]).arm("osd-stopped-1", two_of(*hosts, lasting=True), 60)
     assert armed.nodes == ("n1",)
     with pytest.raises(PreflightRefused, match=r"2 nodes must be able to undo .* only n1 would, .*: silent"):
-        keeping(*hosts, lost=["n2"]).arm("partition-1", two_of(*hosts, lasting=False), 60)
+        dead_men_of(*hosts, lost=["n2"]).arm("partition-1", two_of(*hosts, lasting=False), 60)
     silent = (Host("n1", reached=False), Host("n2", reached=False))
     with pytest.raises(PreflightRefused, match=r"no dead-man would undo osd-stopped-1 if we died, .*: silent; silent"):
-        keeping(*silent, lost=["n1", "n2"]).arm("osd-stopped-1", two_of(*silent, lasting=True), 60)
+        dead_men_of(*silent, lost=["n1", "n2"]).arm("osd-stopped-1", two_of(*silent, lasting=True), 60)
 
 
 def test_nobody_is_armed_where_nothing_need_be_undone() -> None:
     """What undoes itself, as a reboot does, is not refused for want of a node that would undo it."""
-    armed = keeping(Host("n1"), Host("n2")).arm("clean-reboot-1", DeadMan.on_every(), 60)
+    armed = dead_men_of(Host("n1"), Host("n2")).arm("clean-reboot-1", DeadMan.on_every(), 60)
     assert (armed.nodes, armed.outlives_reboot) == ((), False)
 
 
 def test_it_is_told_with_its_error() -> None:
     """Sixty seconds before it was asked for, within what two clocks may differ in them and the question took."""
-    (fired,) = keeping(Host()).disarm("power-cut-1")
+    (fired,) = dead_men_of(Host()).disarm("power-cut-1")
     assert fired.low is not None
     assert fired.high is not None
     assert 939.9 * SECOND < fired.low < 940.0 * SECOND < fired.high < 940.2 * SECOND
@@ -196,7 +196,7 @@ def test_it_is_told_with_its_error() -> None:
 )
 def test_else_it_cannot_be_told(host: Host) -> None:
     """After a restart of the node, or where the file is none or half of one, nobody knows."""
-    (fired,) = keeping(host).disarm("power-cut-1")
+    (fired,) = dead_men_of(host).disarm("power-cut-1")
     assert fired == Fired("n1")
     assert not fired.after(0)
 
@@ -204,7 +204,7 @@ def test_else_it_cannot_be_told(host: Host) -> None:
 def test_who_was_out_of_reach_is_chased_until_it_is_found() -> None:
     """It is remembered, asked again only when it is there, and then clean."""
     away, there = Host(reached=False), Host("n2", files=["power-cut-1.json"])
-    kept = keeping(away, there)
+    kept = dead_men_of(away, there)
     assert kept.disarm("power-cut-1") == []
     assert (kept.astray, there.files) == ({"n1"}, [])
     assert kept.chase(["n2"]) == {}
@@ -218,7 +218,7 @@ def test_who_was_out_of_reach_is_chased_until_it_is_found() -> None:
 
 def test_who_did_not_answer_a_look_is_astray_too() -> None:
     """A node that nobody even asked is as one that was silent; clearing all ends the chase."""
-    kept = keeping(Host(), Host("n2"))
+    kept = dead_men_of(Host(), Host("n2"))
     kept.disarm("power-cut-1", ("n1",))
     assert kept.astray == {"n2"}
     assert [one.node for one in kept.clear()["power-cut-1"]] == ["n2"]
@@ -287,12 +287,12 @@ def shelves(*full: str, shunned: str = "") -> tuple[Site, list[Shelf]]:
 def test_what_a_person_was_asked_is_known_elsewhere() -> None:
     """The newest copy of any node counts, as asked, answered, and seen to be done."""
     site, (one, *_) = shelves()
-    keeping = Keeping(site, "0a1b2c3d")
-    assert keeping.asked(PULL, None)
+    dead_men = DeadMen(site, "0a1b2c3d")
+    assert dead_men.asked(PULL, None)
     asked = remembered(site)["0a1b2c3d"].asked["cord-pulled-1-pull"]
     assert (asked.text, asked.who, asked.settled, asked.said) == (PULL.text, "J. Doe", False, None)
     one.full = True  # it keeps the older copy
-    assert keeping.asked(replace(PULL, settled=True), Said("done", "jdoe"))
+    assert dead_men.asked(replace(PULL, settled=True), Said("done", "jdoe"))
     asked = remembered(site)["0a1b2c3d"].asked["cord-pulled-1-pull"]
     assert (asked.settled, asked.said) == (True, Said("done", "jdoe"))
     assert remembered(site)["0a1b2c3d"].plans == {}
@@ -300,9 +300,9 @@ def test_what_a_person_was_asked_is_known_elsewhere() -> None:
 
 def test_what_no_majority_takes_down_is_not_known_elsewhere() -> None:
     """Neither with full disks, nor with one and a node that is down because of us, which is not waited for."""
-    assert not Keeping(shelves("n1", "n2")[0], "0a1b2c3d").asked(PULL, None)
+    assert not DeadMen(shelves("n1", "n2")[0], "0a1b2c3d").asked(PULL, None)
     site, (one, *_) = shelves("n2", shunned="n1")
-    assert not Keeping(site, "0a1b2c3d").asked(PULL, None)
+    assert not DeadMen(site, "0a1b2c3d").asked(PULL, None)
     assert one.files == {}
 
 

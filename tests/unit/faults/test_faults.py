@@ -29,7 +29,7 @@ from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.faults.process import ServiceRestarted, ServiceStopped
 from pytest_pveha.faults.pulled_cords import CordPulled
 from pytest_pveha.faults.rooms import FeedCut, RoomCut, RoomPowerCut, SwitchLoss
-from pytest_pveha.faults.safety.dead_man import Armed, Keeping
+from pytest_pveha.faults.safety.dead_man import Armed, DeadMen
 from pytest_pveha.faults.safety.session import _arm, _tell_how_few
 from pytest_pveha.faults.shutdown import CleanPowerOff, CleanReboot
 from pytest_pveha.faults.storage import StorageCut
@@ -276,7 +276,7 @@ def test_what_comes_up_while_it_is_armed_is_heard_before_anything_is_broken() ->
         if done[-2:] == ["arm", "look"]:
             raise StopAsked("stopped: somebody wants it")
 
-    keeping = SimpleNamespace(
+    dead_men = SimpleNamespace(
         plan=lambda name, plan: done.append("plan"),
         kept=lambda name: (),
         arm=lambda name, dead_man, seconds: done.append("arm"),
@@ -288,5 +288,5 @@ def test_what_comes_up_while_it_is_armed_is_heard_before_anything_is_broken() ->
     )
     fault = SimpleNamespace(dead_man=lambda observer, kept: ())
     with pytest.raises(StopAsked):
-        _arm(cast("Fault", fault), "power-cut-1", {}, cast("Observer", observer), cast("Keeping", keeping), 60)
+        _arm(cast("Fault", fault), "power-cut-1", {}, cast("Observer", observer), cast("DeadMen", dead_men), 60)
     assert done == ["plan", "look", "arm", "look", "disarm", "fault.close not_injected"]

@@ -16,7 +16,7 @@ from known_site import KnownSite, replace
 from pytest_pveha.errors import PreflightRefused, Unreachable
 from pytest_pveha.faults.fault import Act, CephLoss, GuestLoss, QuorumLoss, Reach, Restoring
 from pytest_pveha.faults.safety.interlock import interlock, losses, objections
-from pytest_pveha.faults.safety.objections.backups import Source
+from pytest_pveha.faults.safety.objections.backups import RestoreSource
 from pytest_pveha.faults.safety.objections.data import CephState
 from pytest_pveha.faults.safety.objections.manager import busy
 from pytest_pveha.faults.safety.objections.ourselves import needs
@@ -716,7 +716,7 @@ def further(draw: st.DrawFn) -> tuple[KnownSite, Reach, tuple[Reach, ...]]:
         ok = draw(among(True, True, True, False, None))
         up = draw(some_of(tuple(sorted(ceph.in_quorum)) or ("n1",), 1))
         ceph = replace(ceph, clean=draw(rarely), ok_to_stop=ok, in_quorum=ceph.in_quorum if draw(rarely) else up)
-    source = Source(
+    source = RestoreSource(
         draw(among("ok", "", "ok", "failed", None)),
         draw(among(True, True, True, False, None)),
         draw(among(100 * GIB, 100 * GIB, None)),
@@ -782,7 +782,7 @@ def test_nothing_newer_costs_quorum_data_or_a_guest_either(case: tuple[KnownSite
 
 def test_each_newer_kind_is_allowed_and_sees_harm() -> None:
     """On a healthy site each may be; and the second oracle can say no, of each kind of harm once."""
-    good = Source("ok", True, 100 * GIB, 0)
+    good = RestoreSource("ok", True, 100 * GIB, 0)
     site = replace(MINE, ceph=replace(CEPH, osds=()), source=good)
     osd = Reach(frozenset(), costs_membership=False, ceph=CephLoss(osds=frozenset({7})))
     stops = replace(site, ceph=replace(CEPH, osds=(7,)))

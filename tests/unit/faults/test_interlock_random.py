@@ -16,7 +16,7 @@ from known_site import KnownSite, replace
 from pytest_pveha.faults.fault import Act, CephLoss, GuestLoss, QuorumLoss, Reach, Restoring
 from pytest_pveha.faults.safety import interlock
 from pytest_pveha.faults.safety.interlock import objections
-from pytest_pveha.faults.safety.objections.backups import NEARFULL, Source
+from pytest_pveha.faults.safety.objections.backups import NEARFULL, RestoreSource
 from pytest_pveha.faults.safety.objections.manager import SETTLED
 from pytest_pveha.handles.cluster import RunningTask, Totem
 from pytest_pveha.handles.node import ClockOffset, Votes
@@ -42,7 +42,7 @@ def restoring(size: int, memory: int, node: str = "n1") -> Reach:
 def _restorable(draw: Draw) -> Case:
     verified = draw(st.sampled_from(["ok", "", "failed", None]))
     key = draw(st.sampled_from([True, False, None]))
-    source = draw(st.sampled_from([None, Source(verified, key, 100 * GIB, 0)]))
+    source = draw(st.sampled_from([None, RestoreSource(verified, key, 100 * GIB, 0)]))
     bad = source is None or verified not in ("ok", "") or key is not True
     return replace(MINE, source=source), restoring(8, 4), bad
 
@@ -53,14 +53,14 @@ def _copy_memory(draw: Draw) -> Case:
     state = replace(MINE, free_memory={**dict.fromkeys(NAMES, 30 * GIB), node: free * GIB})
     if not known:
         state = replace(state, free_memory={name: size for name, size in state.free_memory.items() if name != node})
-    state = replace(state, source=Source("ok", True, 100 * GIB, 0))
+    state = replace(state, source=RestoreSource("ok", True, 100 * GIB, 0))
     return state, restoring(8, needed, node), not known or free < needed
 
 
 def _space(draw: Draw) -> Case:
     used, size = draw(st.integers(0, 100)), draw(st.integers(1, 60))
     total = draw(st.sampled_from([100, 100, 100, None]))
-    source = Source("ok", True, total and total * GIB, used * GIB)
+    source = RestoreSource("ok", True, total and total * GIB, used * GIB)
     return replace(MINE, source=source), restoring(size, 1), total is None or used + size >= 100 * NEARFULL
 
 

@@ -11,7 +11,7 @@ import pytest
 from pytest_pveha.clock import Clock, LiveClock
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.ceph import Ceph, serves, shell
-from pytest_pveha.handles.ceph.maps import Mons, Osd, Pg, Pool, Step, Take
+from pytest_pveha.handles.ceph.maps import CrushStep, Mons, Osd, Pg, Pool, Take
 from pytest_pveha.handles.node import Node
 from pytest_pveha.wire.pve_api import PveApi, Reply
 from pytest_pveha.wire.ssh import CommandResult, Ssh
@@ -131,7 +131,7 @@ def test_what_a_real_ceph_says() -> None:
     places = shell.places(one, deadline)
     assert places[5].where == {"root": "default", "host": "ceph3"}
     rule = shell.rules(one, deadline)[0]
-    assert rule.takes == (Take("default", "", (Step(0, "host"),)),)
+    assert rule.takes == (Take("default", "", (CrushStep(0, "host"),)),)
     assert shell.pgs(one, deadline)[0] == Pg("1.1f", "active+clean", (0, 3, 5), (0, 3, 5))
     assert shell.rooms(one, deadline)[0].total == 10 * 2**30
     assert shell.stored(one, deadline)[1] > 0

@@ -21,7 +21,7 @@ from pytest_pveha.faults.safety.dead_man import remembered
 from pytest_pveha.handles import leftovers
 from pytest_pveha.handles.cluster_lease import UNKNOWN, Holder, lease_holder
 from pytest_pveha.handles.guest import Nodes
-from pytest_pveha.handles.leftovers import Standing
+from pytest_pveha.handles.leftovers import RulesAndUnits
 from pytest_pveha.handles.node import JournalLine, Node, Processes, SshAddresses, Votes
 from pytest_pveha.handles.site import Site
 from pytest_pveha.wire.ssh import CommandResult, Ssh
@@ -178,7 +178,7 @@ def plausible(found: Any) -> bool:
         return all(str(ip_address(each)) == each for each in (found.seen_from, found.at))
     if isinstance(found, Holder):
         return 0 <= found.pid <= 1 << 22 and 0 <= found.until < 1 << 63
-    if isinstance(found, Standing):
+    if isinstance(found, RulesAndUnits):
         ours = [item for items in found.ours.values() for item in items or ()]
         return all("pveha" in item.lower() and "\n" not in item for item in ours)
     if isinstance(found, frozenset):

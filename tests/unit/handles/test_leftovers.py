@@ -49,7 +49,7 @@ class Shell:
         return CommandResult(0, said.encode(), b"", now, now)
 
 
-def read(shell: Shell) -> leftovers.Standing:
+def read(shell: Shell) -> leftovers.RulesAndUnits:
     return leftovers.read(cast("Node", shell), LiveClock().deadline(5))
 
 

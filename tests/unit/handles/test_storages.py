@@ -25,7 +25,7 @@ from pytest_pveha.judge.measures.storage import (
     judge_restarts,
     judge_worst_lost_span,
 )
-from pytest_pveha.judge.records import Fault, Seen, Streak, TestFacts
+from pytest_pveha.judge.records import FaultRecord, Seen, StreakRecord, TestFacts
 
 S = 1_000_000_000
 NFS = (
@@ -266,11 +266,11 @@ def test_guests_that_nobody_named_are_not_kept_waiting() -> None:
 
 def facts(*seen: Seen, watched: bool = True) -> TestFacts:
     """A test whose fault took effect between 100 and 101 s, and was healed at 200 s."""
-    fault = Fault("f", "PowerCut", {}, "t", before=100 * S, effect="yes", effect_low=100 * S, effect_high=101 * S)
+    fault = FaultRecord("f", "PowerCut", {}, "t", before=100 * S, effect="yes", effect_low=100 * S, effect_high=101 * S)
     fault.healed_at = 200 * S
     test = TestFacts("t", faults=[fault], seen=list(seen))
     if watched:
-        run = Streak("inside:n1", "node:n1:inside", "good", "", 1, 300 * S, 2, 301 * S, 150, 2 * S)
+        run = StreakRecord("inside:n1", "node:n1:inside", "good", "", 1, 300 * S, 2, 301 * S, 150, 2 * S)
         test.runs.append(run)
     return test
 

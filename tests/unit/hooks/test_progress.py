@@ -8,7 +8,7 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_pveha.hooks.progress import Broken, Progress
+from pytest_pveha.hooks.progress import ActiveFaults, Progress
 from pytest_pveha.record.journal import Line
 from pytest_pveha.report.junit import PROPERTY
 
@@ -134,7 +134,7 @@ def test_what_is_broken_follows_the_journal() -> None:
         return cast("Line", SimpleNamespace(kind=kind, data={"fault": "power-cut-1", **data}))
 
     lines = [line("fault.plan", about={"proves": "power-cut", "of": ["pve1"]})]
-    broken = Broken()
+    broken = ActiveFaults()
     assert broken.now(lines) == ""
     lines.append(line("fault.inject"))
     assert broken.now(lines) == "power cut (pve1)"

@@ -9,14 +9,14 @@ from pathlib import Path
 import pytest
 from inventory_texts import CONSENT, REAL, SIMULATED
 
-from pytest_pveha.inventory import Site, consent_refusal, load, node_digest
+from pytest_pveha.inventory import InventoryFile, consent_refusal, load, node_digest
 
 NOON = datetime(2026, 3, 1, 22, 0, tzinfo=UTC)
 DIGEST = node_digest(["pve1", "pve2"])
 FULL = CONSENT.replace("ticket:", f"node_digest: {DIGEST}\n  ticket:")
 
 
-def site_of(folder: Path, text: str) -> Site:
+def site_of(folder: Path, text: str) -> InventoryFile:
     """The site of that text."""
     path = folder / "site.yml"
     path.write_text(text)
@@ -24,7 +24,7 @@ def site_of(folder: Path, text: str) -> Site:
 
 
 def asked(
-    site: Site,
+    site: InventoryFile,
     *,
     now: datetime = NOON,
     cluster_name: str | None = "prod1",

@@ -18,7 +18,7 @@ from inventory_texts import CONSENT, REAL, SIMULATED
 from pydantic import ValidationError
 
 from pytest_pveha.errors import InventoryError
-from pytest_pveha.inventory import Inventory, Site, document, load, parse_duration, simulator_spec
+from pytest_pveha.inventory import Inventory, InventoryFile, document, load, parse_duration, simulator_spec
 from pytest_pveha.inventory.load import checked
 from pytest_pveha.inventory.values import host_port, joined
 from pytest_pveha.sim.spec import SiteSpec
@@ -28,7 +28,7 @@ SIM = ROOT / "inventories" / "sim-3node.yml"
 PROD = ROOT / "inventories" / "example-prod.yml"
 
 
-def site_of(folder: Path, text: str) -> Site:
+def site_of(folder: Path, text: str) -> InventoryFile:
     """The site of that text."""
     path = folder / "site.yml"
     path.write_text(text)

@@ -16,7 +16,7 @@ from pytest_pveha.judge.measures.resets import STAMP_AFTER_FEED, which_watchdog
 from pytest_pveha.judge.measures.resets import judge_reset_after as judged_reset_after
 from pytest_pveha.judge.measures.resets import judge_reset_after_last_feed as judged_last_feed
 from pytest_pveha.judge.measures.takeovers import judge_half_alive as judged_half_alive
-from pytest_pveha.judge.records import SECOND, Fault, Seen, Streak, TestFacts
+from pytest_pveha.judge.records import SECOND, FaultRecord, Seen, StreakRecord, TestFacts
 
 NODE = {"node": "pve3"}
 
@@ -29,7 +29,7 @@ def seen(what: str, old: str | None, new: str, low: float, high: float) -> Seen:
 def facts(*lines: Seen, effect: tuple[float, float] = (100.0, 100.2)) -> TestFacts:
     """A test with one fault, and what was seen in it."""
     low, high = (round(each * SECOND) for each in effect)
-    fault = Fault(
+    fault = FaultRecord(
         "daemon-killed-1", "DaemonKilled", {"node": "pve3"}, "t", bites_when_seen=True, before=low, effect="yes"
     )
     fault.effect_low, fault.effect_high = low, high
@@ -72,7 +72,9 @@ def asked_at_its_api() -> TestFacts:
     spans = [("good", 90, 109), ("bad", 110, 255), ("good", 256, 259), ("bad", 260, 262), ("good", 263, 310)]
     for answer, first, last in spans:
         moments = first * SECOND, last * SECOND
-        test.runs.append(Streak("node:pve3", "node:pve3", answer, "", *moments, *moments, last - first + 1, SECOND))
+        test.runs.append(
+            StreakRecord("node:pve3", "node:pve3", answer, "", *moments, *moments, last - first + 1, SECOND)
+        )
     return test
 
 

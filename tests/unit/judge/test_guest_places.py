@@ -14,7 +14,7 @@ from pytest_pveha.handles.guest import Guest
 from pytest_pveha.judge import Measure, claims, failed_requests, time_home
 from pytest_pveha.judge.measured import Measured, counted
 from pytest_pveha.judge.measures import guest_places
-from pytest_pveha.judge.records import Fault, Seen, TestFacts
+from pytest_pveha.judge.records import FaultRecord, Seen, TestFacts
 
 S = 1_000_000_000
 VICTIM = {"node": "n1"}
@@ -29,7 +29,7 @@ class Named:
 
 def facts(*seen: Seen, heal: float | None = 200, claimed: float | None = 500) -> TestFacts:
     """A node n1 that was told to go down at 100 s, healed at 200; claims were made at 500."""
-    fault = Fault("clean-reboot-1", "CleanReboot", dict(VICTIM), "t", before=100 * S, after=100 * S)
+    fault = FaultRecord("clean-reboot-1", "CleanReboot", dict(VICTIM), "t", before=100 * S, after=100 * S)
     fault.effect, fault.effect_low, fault.effect_high = "yes", 100 * S, 102 * S
     fault.heal_at = None if heal is None else round(heal * S)
     found = TestFacts("t", seen=list(seen), faults=[fault])

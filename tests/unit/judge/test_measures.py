@@ -17,7 +17,7 @@ from pytest_pveha.judge.measured import Measured, at_least, between, compare, co
 from pytest_pveha.judge.measures.durations import judge_downtime, judge_recovery_time
 from pytest_pveha.judge.outages import hidden, outages
 from pytest_pveha.judge.phases import phases
-from pytest_pveha.judge.records import Streak, TestFacts, gather
+from pytest_pveha.judge.records import StreakRecord, TestFacts, gather
 from pytest_pveha.judge.registry import Definition
 
 LIMIT = 2 * S
@@ -95,7 +95,7 @@ class History:
     """A subject that was up and down by turns, and the runs of answers of somebody who asked."""
 
     edges: list[int]
-    runs: list[Streak]
+    runs: list[StreakRecord]
 
     def down(self, begin: int, end: int) -> int:
         """How long it was down between two moments."""
@@ -133,16 +133,16 @@ def histories(draw: st.DrawFn) -> History:
     return History(edges, in_runs(answers))
 
 
-def in_runs(answers: list[tuple[str, int, int]]) -> list[Streak]:
+def in_runs(answers: list[tuple[str, int, int]]) -> list[StreakRecord]:
     """Equal answers following one another, as the sampler writes them."""
-    runs: list[Streak] = []
+    runs: list[StreakRecord] = []
     for word, sent, end in answers:
         if runs and runs[-1].answer == word:
             last = runs[-1]
             gap = max(last.worst_gap, sent - last.last)
-            runs[-1] = Streak("p", "s", word, "", last.first, sent, last.first_end, end, last.count + 1, gap)
+            runs[-1] = StreakRecord("p", "s", word, "", last.first, sent, last.first_end, end, last.count + 1, gap)
         else:
-            runs.append(Streak("p", "s", word, "", sent, sent, end, end, 1, 0))
+            runs.append(StreakRecord("p", "s", word, "", sent, sent, end, end, 1, 0))
     return runs
 
 
@@ -371,7 +371,7 @@ def test_the_truth_lies_within_the_recovery_time() -> None:
             up = moment < ns(effect) or moment >= ns(back)
             answers.append((GOOD if up else BAD, sent, sent + step * MS))
         test = sampled()
-        test.runs = [Streak("tcp:vm:101", "vm:101", *_rest(run)) for run in in_runs(answers)]
+        test.runs = [StreakRecord("tcp:vm:101", "vm:101", *_rest(run)) for run in in_runs(answers)]
         measured = judge_recovery_time(test, "vm:101", {})
         assert measured.high is not None
         assert measured.low - 1e-6 <= back - effect <= measured.high + 1e-6
@@ -379,7 +379,7 @@ def test_the_truth_lies_within_the_recovery_time() -> None:
     check()
 
 
-def _rest(run: Streak) -> tuple[Any, ...]:
+def _rest(run: StreakRecord) -> tuple[Any, ...]:
     return run.answer, run.saw, run.first, run.last, run.first_end, run.last_end, run.count, run.worst_gap
 
 
@@ -444,12 +444,14 @@ def test_measures_are_data() -> None:
 
 def test_silence_begins_when_the_question_had_arrived() -> None:
     """Not when it was given up: it had left, and its way is no longer than there and back was just before."""
-    good = Streak("p", "s", "good", "", 0, 10 * S, 2 * MS, 10 * S + 3 * MS, 101, 100 * MS)
-    after = Streak("p", "s", "good", "", 12 * S, 20 * S, 12 * S + 2 * MS, 20 * S + 2 * MS, 81, 100 * MS)
+    good = StreakRecord("p", "s", "good", "", 0, 10 * S, 2 * MS, 10 * S + 3 * MS, 101, 100 * MS)
+    after = StreakRecord("p", "s", "good", "", 12 * S, 20 * S, 12 * S + 2 * MS, 20 * S + 2 * MS, 81, 100 * MS)
 
-    def silent(first_out: int | None) -> Streak:
+    def silent(first_out: int | None) -> StreakRecord:
         sent = 10 * S + 100 * MS
-        return Streak("p", "s", "bad", "", sent, sent + S, sent + 90 * MS, sent + S + 90 * MS, 11, 100 * MS, first_out)
+        return StreakRecord(
+            "p", "s", "bad", "", sent, sent + S, sent + 90 * MS, sent + S + 90 * MS, 11, 100 * MS, first_out
+        )
 
     for first_out, arrived in (
         (None, 190 * MS),  # refused: when the answer came

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from journal_builder import TEST, accepted_run, chained
 
-from pytest_pveha.judge.records import Facts, Fault, Path, TestFacts
+from pytest_pveha.judge.records import Facts, FaultRecord, FencePathRecord, TestFacts
 from pytest_pveha.judge.requirements import COVERED, REQUIREMENTS, Answered, Requirement, answers, is_named
 from pytest_pveha.judge.rules import SINCE
 from pytest_pveha.judge.verdict import WORST_FIRST, judge
@@ -123,7 +123,7 @@ def tried(
     """The answer after accepted tests with a fault of each of these nodes or guests."""
     tests = {}
     for name in subjects:
-        fault = Fault("broken-1", "Broken", {}, f"{ONE}[{name}]", proves="broken", of=(name,), before=1)
+        fault = FaultRecord("broken-1", "Broken", {}, f"{ONE}[{name}]", proves="broken", of=(name,), before=1)
         tests[f"{ONE}[{name}]"] = TestFacts(f"{ONE}[{name}]", faults=[fault])
     left_out = [{"id": f"{ONE}[x]", "reason": "left out"}]
     opened = Line(1, 0, "", 0, "", "run.open", None, {"rules": rules, "not_selected": left_out})
@@ -173,7 +173,7 @@ def test_earlier_runs_fill_the_gaps_of_this_one() -> None:
 def test_another_test_can_show_the_same_of_a_node(verdict: str, answer: str) -> None:
     """The loss of quorum shows each node's watchdog, if that test is accepted."""
     other = "suites/b/test_y.py::test_quorum"
-    fault = Fault("broken-1", "Broken", {}, ONE, of=("pve1",), before=1)
+    fault = FaultRecord("broken-1", "Broken", {}, ONE, of=("pve1",), before=1)
     facts = Facts(
         open=Line(1, 0, "", 0, "", "run.open", None, {"rules": RULES}),
         tests={
@@ -197,7 +197,7 @@ def test_what_the_scope_covering_does_not_need_is_not_missed(reason: str, answer
 def test_a_fault_that_was_not_made_is_no_result() -> None:
     """Neither is a short trial before the fault."""
     for changes in ({"before": None}, {"before": 1, "trial": True}):
-        fault = Fault("broken-1", "Broken", {}, ONE, of=("pve1",), **changes)  # type: ignore[arg-type]
+        fault = FaultRecord("broken-1", "Broken", {}, ONE, of=("pve1",), **changes)  # type: ignore[arg-type]
         opened = Line(1, 0, "", 0, "", "run.open", None, {"rules": RULES})
         facts = Facts(open=opened, tests={ONE: TestFacts(ONE, faults=[fault])}, found={"nodes": {"pve1": "online"}})
         assert asked(EACH_NODE, Had(ONE, "accepted"), facts=facts).verdict == "not proven"
@@ -217,13 +217,13 @@ def test_every_fence_path_of_the_cluster_counts() -> None:
     (fence,) = (one for one in REQUIREMENTS if one.id == "fence-paths")
     survey, cut = (f"suites/{path}" for path in fence.tests)
     paths = [
-        Path(one, other, "yes", "", (0.1, 0.2), "yes", "", "yes", "")
+        FencePathRecord(one, other, "yes", "", (0.1, 0.2), "yes", "", "yes", "")
         for one, other in (("pve1", "pve2"), ("pve2", "pve1"))
     ]
     opened = Line(1, 0, "", 0, "", "run.open", None, {"rules": RULES})
     two, three = ("pve1", "pve2"), ("pve1", "pve2", "pve3")
     for nodes, victims, verdict in ((two, two, "accepted"), (three, three, "not proven"), (two, two[:1], "not proven")):
-        cuts = TestFacts(cut, faults=[Fault("f", "F", {}, "t", before=1, of=victims)])
+        cuts = TestFacts(cut, faults=[FaultRecord("f", "F", {}, "t", before=1, of=victims)])
         found = {"nodes": dict.fromkeys(nodes, "online")}
         facts = Facts(open=opened, tests={survey: TestFacts(survey, paths=paths), cut: cuts}, found=found)
         assert asked(fence, Had(survey, "accepted"), Had(cut, "accepted"), facts=facts).verdict == verdict

@@ -8,14 +8,16 @@ import pytest
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.measures.restores import judge_backup_age, judge_restore_time
-from pytest_pveha.judge.records import SECOND, Fault, TestFacts
+from pytest_pveha.judge.records import SECOND, FaultRecord, TestFacts
 
 MARKS = {"marks": ["vm:101 is restored", "the copy of vm:101 answers inside"]}
 
 
 def facts(*expects: dict[str, Any], injected: bool = True) -> TestFacts:
     """A test that asked for a restore at 100 s, within a second, and waited for these."""
-    fault = Fault("guest-restored-1", "GuestRestored", {"sid": "vm:101", "size": 600 << 20}, "t", restores="vm:101")
+    fault = FaultRecord(
+        "guest-restored-1", "GuestRestored", {"sid": "vm:101", "size": 600 << 20}, "t", restores="vm:101"
+    )
     if injected:
         fault.before, fault.after = 100 * SECOND, 101 * SECOND
     return TestFacts("t", faults=[fault], expects=list(expects))

@@ -27,7 +27,7 @@ from journal_builder import (
 
 from pytest_pveha.judge.measures import durations
 from pytest_pveha.judge.measures.durations import judge_downtime
-from pytest_pveha.judge.records import SECOND, Task, Took, gather
+from pytest_pveha.judge.records import SECOND, TaskRecord, Took, gather
 from pytest_pveha.judge.rules import RULES, SINCE, WATCHERS
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.observe.watchers.registry import named
@@ -643,7 +643,7 @@ def test_a_container_that_a_colleague_moves_must_return_within_its_rto(seconds: 
     """A longer outage counts as downtime."""
     facts = SimpleNamespace(
         faults=[],
-        tasks=[Task("hamigrate", "104", "pve2", 95 * SECOND, 105 * SECOND)],
+        tasks=[TaskRecord("hamigrate", "104", "pve2", 95 * SECOND, 105 * SECOND)],
         scene={"guests": {"ct:104": {"rto": 300}}},
         told=lambda what: [],
     )

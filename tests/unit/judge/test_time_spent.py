@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.judge.records import Facts, Fault
+from pytest_pveha.judge.records import Facts, FaultRecord
 from pytest_pveha.judge.time_spent import spent
 from pytest_pveha.record.journal import Line
 
@@ -24,7 +24,7 @@ class At:
 
 def facts(whole: float, **close: Any) -> Facts:
     """A run of that many seconds that broke something."""
-    fault = Fault("power-cut-1", "PowerCut", {}, "t")
+    fault = FaultRecord("power-cut-1", "PowerCut", {}, "t")
     return Facts(
         first=cast("Line", At(5 * SECOND)),
         close=cast("Line", At(5 * SECOND + round(whole * SECOND), close)),

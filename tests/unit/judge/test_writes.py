@@ -14,7 +14,7 @@ from pytest_pveha.errors import Inconclusive
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.judge import data_loss, lost_writes, rebuild_slowdown, write_stall
 from pytest_pveha.judge.measures import writes as measures
-from pytest_pveha.judge.records import Fault, Seen, Task, TestFacts
+from pytest_pveha.judge.records import FaultRecord, Seen, TaskRecord, TestFacts
 from pytest_pveha.judge.registry import MEASURES
 from pytest_pveha.judge.rules.forgotten_writes import forgotten_writes
 from pytest_pveha.judge.rules.harm_to_bystanders import harm_to_bystanders
@@ -82,7 +82,9 @@ def check(at: float, **changes: Any) -> dict[str, Any]:
 def facts(*lines: dict[str, Any], healed: float = 300) -> TestFacts:
     """A test whose fault took effect at second 0, healed later."""
     found = TestFacts(TEST)
-    fault = Fault("power-cut-1", "PowerCut", {}, TEST, bites_when_seen=True, before=ns(-0.1), after=ns(0), effect="yes")
+    fault = FaultRecord(
+        "power-cut-1", "PowerCut", {}, TEST, bites_when_seen=True, before=ns(-0.1), after=ns(0), effect="yes"
+    )
     fault.effect_low, fault.effect_high, fault.healed_at = ns(-0.1), ns(0.5), ns(healed)
     found.faults.append(fault)
     found.ledger = list(lines)
@@ -425,8 +427,8 @@ def test_the_writes_of_a_bystander_must_not_stall(objective: int, claims: list[s
     assert [breach.why.startswith("its writes stalled for at least 60 s") for breach in breaches] == [True] * harmed
 
 
-@pytest.mark.parametrize(("took", "tasks", "harmed"), [(80, [], 1), (2, [], 0), (80, [Task("vzdump", "102")], 0)])
-def test_the_writes_of_a_bystander_must_not_crawl(took: int, tasks: list[Task], harmed: int) -> None:
+@pytest.mark.parametrize(("took", "tasks", "harmed"), [(80, [], 1), (2, [], 0), (80, [TaskRecord("vzdump", "102")], 0)])
+def test_the_writes_of_a_bystander_must_not_crawl(took: int, tasks: list[TaskRecord], harmed: int) -> None:
     """The objective holds for it, too; but a backup of any guest loads the storage."""
     found = facts(HEALTHY[0], read(OLD, 310, 340, took=[[took, 151]]), check(341))
     found.scene = {"nodes": ["pve2"], "guests": {SID: {"was": "running@pve2"}}, "slowdown": 1.5}

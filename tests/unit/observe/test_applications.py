@@ -91,7 +91,7 @@ def test_anything_else_is_none(answer: bytes, saw: str) -> None:
 
 def test_silence_ends_at_the_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
     """Who accepts and says nothing holds nobody up."""
-    monkeypatch.setattr(applications, "PATIENCE", 0.2)
+    monkeypatch.setattr(applications, "APPLICATION_TIMEOUT", 0.2)
     with serving(None) as (port, _):
         assert asked(port) == ("bad", "no answer")
 

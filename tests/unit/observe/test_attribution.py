@@ -10,7 +10,7 @@ import pytest
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.handles.cluster import RecentTask
-from pytest_pveha.handles.configuration import Write
+from pytest_pveha.handles.configuration import ChangeRequest
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import configuration
 from pytest_pveha.observe.state.attribution import as_people_left_it, moved, settings_as_left
@@ -74,5 +74,5 @@ def test_a_task_says_whose_work_it_is(sid: str, now: str, service: str, tasks: l
 def test_a_request_says_whose_setting_it_is(key: str, path: str, stays: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     """Without one, the setting must be as it was found."""
     found, now = replace(FOUND, settings={key: "old"}, configured_at=1.0), {key: "new"}
-    monkeypatch.setattr(configuration, "writes", lambda observer, since: ([Write("eve@pam", 2.0, path)], []))
+    monkeypatch.setattr(configuration, "writes", lambda observer, since: ([ChangeRequest("eve@pam", 2.0, path)], []))
     assert settings_as_left(SimpleNamespace(changed_by_people={}), found, now) == {key: "new" if stays else "old"}

@@ -13,14 +13,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pytest_pveha.handles.ceph.maps import (
+    CrushPlace,
+    CrushRule,
+    CrushStep,
     Osd,
     OsdMap,
     OsdUsage,
     Pg,
-    Place,
     Pool,
-    Rule,
-    Step,
     Take,
     osd_map_of,
     osd_usage_of,
@@ -61,7 +61,9 @@ def made(
     """Hosts with OSDs of 100 GiB, two of them in a room; placement groups on the OSDs in turn."""
     count, used = hosts * per_host, 0.4
     places = {
-        osd: Place({"root": "default", "room": f"r{osd // per_host // 2}", "host": f"h{osd // per_host}"}, "ssd", 0.1)
+        osd: CrushPlace(
+            {"root": "default", "room": f"r{osd // per_host // 2}", "host": f"h{osd // per_host}"}, "ssd", 0.1
+        )
         for osd in range(count)
     }
     groups = []
@@ -71,7 +73,7 @@ def made(
         else:
             acting = [(number + copy) % count for copy in range(min(size, count))]
         groups.append(Pg(f"1.{number:x}", "active+clean", tuple(acting), tuple(acting)))
-    rule = Rule(0, "replicated_rule", (Take("default", "", (Step(0, domain),)),))
+    rule = CrushRule(0, "replicated_rule", (Take("default", "", (CrushStep(0, domain),)),))
     return CephMap(
         OsdMap(
             {osd: Osd(osd, True, True, 1.0) for osd in range(count)},
@@ -194,30 +196,30 @@ def test_bytes_and_fill() -> None:
 def test_rules() -> None:
     """Two copies in each of two rooms need two rooms with two hosts; another root or class has no place for them."""
     ceph = made(4, 1)
-    stretched = Take("default", "", (Step(2, "room"), Step(2, "host")))
+    stretched = Take("default", "", (CrushStep(2, "room"), CrushStep(2, "host")))
     assert stretched.failure_domain == "host"
-    assert Take("default", "", (Step(0, "room"), Step(1, "host"))).failure_domain == "room"
+    assert Take("default", "", (CrushStep(0, "room"), CrushStep(1, "host"))).failure_domain == "room"
     assert places_for(ceph, 4, range(4), stretched) == 4
     assert places_for(ceph, 4, range(3), stretched) == 3
     assert places_for(ceph, 4, range(2), stretched) == 2
     assert places_for(ceph, 4, range(4), replace(stretched, root="other")) == 0
     assert places_for(ceph, 4, range(4), replace(stretched, device_class="hdd")) == 0
     assert places_for(ceph, 4, range(4), replace(stretched, device_class="ssd")) == 4
-    assert places_for(ceph, 3, range(4), Take("default", "", (Step(-1, "host"),))) == 2
+    assert places_for(ceph, 3, range(4), Take("default", "", (CrushStep(-1, "host"),))) == 2
 
 
 def places_for(ceph: CephMap, size: int, usable: Iterable[int], *takes: Take) -> int:
     """How many of so many copies a rule of those parts places on these OSDs."""
-    return room_for(Rule(1, "any", takes), size, ceph.places, usable)
+    return room_for(CrushRule(1, "any", takes), size, ceph.places, usable)
 
 
 def test_a_rule_that_takes_twice() -> None:
     """Two copies in each room, as Ceph's documentation has it for stretch mode: neither takes in the other's."""
     ceph = made(6, 1, size=4)  # rooms r0 to r2 with two hosts each
-    rooms = [Take(room, "", (Step(2, "host"),)) for room in ("r0", "r1")]
+    rooms = [Take(room, "", (CrushStep(2, "host"),)) for room in ("r0", "r1")]
     assert [places_for(ceph, 4, usable, *rooms) for usable in (range(6), (0, 2, 3), (0, 1), (4, 5))] == [4, 3, 2, 0]
-    assert Rule(1, "stretch_rule", tuple(rooms)).failure_domain == "host"
-    found = without(replace(ceph, rules={0: Rule(0, "stretch_rule", tuple(rooms))}), [0])
+    assert CrushRule(1, "stretch_rule", tuple(rooms)).failure_domain == "host"
+    found = without(replace(ceph, rules={0: CrushRule(0, "stretch_rule", tuple(rooms))}), [0])
     assert found.no_place == ("pool vmdata: rule stretch_rule finds 3 of 4 places, one in a host: it stays undersized",)
 
 
@@ -225,8 +227,8 @@ def test_a_copy_on_flash_and_the_others_on_disks() -> None:
     """Its parts have the same hosts, so that two copies may lie in one: no more than an OSD is kept apart."""
     ceph = made(3, 2)
     places = {osd: replace(place, device_class="ssd" if osd % 2 else "hdd") for osd, place in ceph.places.items()}
-    takes = Take("default", "ssd", (Step(1, "host"),)), Take("default", "hdd", (Step(-1, "host"),))
-    mixed = replace(ceph, places=places, rules={0: Rule(0, "mixed", takes)})
+    takes = Take("default", "ssd", (CrushStep(1, "host"),)), Take("default", "hdd", (CrushStep(-1, "host"),))
+    mixed = replace(ceph, places=places, rules={0: CrushRule(0, "mixed", takes)})
     assert places_for(mixed, 3, range(6), *takes) == 3
     assert mixed.rules[0].failure_domain == "osd"
     assert without(mixed, [1]).receivers == 2  # the flash of the two other hosts

@@ -15,7 +15,7 @@ from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import ProtocolError, Unreachable
 from pytest_pveha.handles import configuration as files
 from pytest_pveha.handles.cluster import RecentTask
-from pytest_pveha.handles.configuration import MOUNTED, OTHER, RUNS, SAME, Write, digests
+from pytest_pveha.handles.configuration import MOUNTED, OTHER, RUNS, SAME, ChangeRequest, digests
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell_reading import Answers, Reading
@@ -165,7 +165,7 @@ def test_what_cannot_be_read_is_not_compared() -> None:
     assert all(change.is_loss for change in changes(FOUND, {**now, "pool new": {}} | {"pool rbd": {}}))
 
 
-def observer(writes: list[Write], tasks: list[RecentTask], monkeypatch: pytest.MonkeyPatch) -> Observer:
+def observer(writes: list[ChangeRequest], tasks: list[RecentTask], monkeypatch: pytest.MonkeyPatch) -> Observer:
     """A site of one node on which these requests and tasks were made."""
     cluster = SimpleNamespace(proxmox=True, recent_tasks=lambda since, deadline: tuple(tasks))
     site = SimpleNamespace(cluster=cluster, clock=LiveClock(), nodes=[SimpleNamespace(name="n1")])
@@ -211,7 +211,7 @@ def test_who_changed_it(
     path: str, task: str, part: str, item: str, explained: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """An API request or a task for the same thing explains a change; HA's own migrations only explain disks."""
-    writes = [Write("root@pam", 10.0, path)] if path else []
+    writes = [ChangeRequest("root@pam", 10.0, path)] if path else []
     tasks = [RecentTask(task, "101", "root@pam")] if task else []
     there = observer(writes, tasks, monkeypatch)
     change = Change(part, item, "2", "1")
@@ -231,9 +231,9 @@ JOURNAL = """-- Boot e90689d1dd0a427aa7ed62eb8394103f --
 
 @pytest.mark.parametrize(
     ("log", "more"),
-    [(LOG, [Write("eve@pam", 20.0, "/nodes/localhost/qemu/102/config", frozenset({"cores"}))]), ("{", [])],
+    [(LOG, [ChangeRequest("eve@pam", 20.0, "/nodes/localhost/qemu/102/config", frozenset({"cores"}))]), ("{", [])],
 )
-def test_what_was_typed_is_in_the_journal_and_the_clusters_log(log: str, more: list[Write]) -> None:
+def test_what_was_typed_is_in_the_journal_and_the_clusters_log(log: str, more: list[ChangeRequest]) -> None:
     """`qm set` leaves neither a task nor an API request. The cluster's log still has it if its node has died."""
 
     class Shell:
@@ -250,14 +250,14 @@ def test_what_was_typed_is_in_the_journal_and_the_clusters_log(log: str, more: l
             }
             return Answers("n1", {one: CommandResult(0, text.encode(), b"", now, now) for one, text in texts.items()})
 
-    typed = Write("root@pam", 10.5, "/nodes/localhost/qemu/101/config", frozenset({"memory", "net1", "cpu"}))
+    typed = ChangeRequest("root@pam", 10.5, "/nodes/localhost/qemu/101/config", frozenset({"memory", "net1", "cpu"}))
     assert files.writes(cast("Node", Shell()), 5.0, LiveClock().deadline(1)) == [typed, *more]
 
 
 def test_a_request_explains_only_the_settings_that_its_log_line_names() -> None:
     """A request without such a line, as for a container, may have changed any."""
-    line = Write("eve@pam", 20.0, "/nodes/localhost/qemu/102/config", frozenset({"description"}))
-    same = Write("eve@pam", 21.0, "/nodes/n1/qemu/102/config")
+    line = ChangeRequest("eve@pam", 20.0, "/nodes/localhost/qemu/102/config", frozenset({"description"}))
+    same = ChangeRequest("eve@pam", 21.0, "/nodes/n1/qemu/102/config")
     others = [replace(same, at=60.0), replace(same, who="jo@pam"), replace(same, path="/nodes/n1/qemu/1102/config")]
     assert files.itemised([same, replace(same, at=45.0), *others, line]) == [*others, line]
 
@@ -281,14 +281,16 @@ def test_only_what_was_typed_is_explained(
     typed: str, item: str, explained: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """`qm set` logs its options."""
-    there = observer([Write("root@pam", 10.0, "/nodes/n1/qemu/101/config", frozenset({typed}))], [], monkeypatch)
+    there = observer(
+        [ChangeRequest("root@pam", 10.0, "/nodes/n1/qemu/101/config", frozenset({typed}))], [], monkeypatch
+    )
     change = Change("vm:101", item, "2", "1")
     assert (change in configuration.by_whom(there, 5.0, [change])[0]) is explained
 
 
 def test_what_others_did_is_reported_with_their_names(monkeypatch: pytest.MonkeyPatch) -> None:
     """What nobody did is either a loss, or unexplained."""
-    there = observer([Write("eve@pam", 10.0, "/storage/vault")], [], monkeypatch)
+    there = observer([ChangeRequest("eve@pam", 10.0, "/storage/vault")], [], monkeypatch)
     now = {**FOUND, "storage.cfg": {"nfs: vault": "x"}, "vm:101": {"memory": "x", "scsi0": "b"}, "pool rbd": {}}
     result = compare(there, FOUND, 5.0, now)
     assert result.theirs == ("storage.cfg: nfs: vault differs (eve@pam)",)

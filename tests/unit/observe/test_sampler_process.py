@@ -14,7 +14,7 @@ from typing import Any, cast
 import pytest
 
 from pytest_pveha.clock import SECOND, Decided, Instant, LiveClock
-from pytest_pveha.observe.watchers.sampler import Probe, Sampler
+from pytest_pveha.observe.watchers.sampler import PortTarget, Sampler
 from pytest_pveha.observe.watchers.sampler_process import SamplerProcess, sampler
 
 
@@ -45,7 +45,7 @@ def test_an_outage_is_heard_with_its_moments() -> None:
     begin = clock.now().mono
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
-        asking.watch([Probe("tcp:vm:101", "vm:101", "127.0.0.1", port)])
+        asking.watch([PortTarget("tcp:vm:101", "vm:101", "127.0.0.1", port)])
         asking.fast()
         deadline = clock.deadline(30)
         while asking.good_since("vm:101") is None:
@@ -104,7 +104,7 @@ def test_a_sampler_that_dies_is_missed() -> None:
     """A killed child is no longer alive, and the journal says that its probes are not covered."""
     heard = Heard()
     asking = SamplerProcess(heard)
-    asking.watch([Probe("tcp:vm:101", "vm:101", "127.0.0.1", 9)])
+    asking.watch([PortTarget("tcp:vm:101", "vm:101", "127.0.0.1", 9)])
     assert asking.alive
     assert asking._process is not None
     asking._process.send_signal(signal.SIGKILL)
@@ -118,7 +118,7 @@ def test_what_a_dead_sampler_heard_last_is_not_so_now() -> None:
     clock, heard = LiveClock(), Heard()
     asking = SamplerProcess(heard)
     with socket.create_server(("127.0.0.1", 0)) as server:
-        asking.watch([Probe("tcp:vm:101", "vm:101", "127.0.0.1", server.getsockname()[1])])
+        asking.watch([PortTarget("tcp:vm:101", "vm:101", "127.0.0.1", server.getsockname()[1])])
         deadline = clock.deadline(30)
         while asking.good_since("vm:101") is None:
             assert not deadline.expired()
@@ -150,7 +150,7 @@ def asked(clock: LiveClock, port: int, late: float) -> list[dict[str, Any]]:
     """The samples of one question that went out that much (of a period) after its time."""
     heard = Heard()
     sampler = Sampler(clock, heard)
-    probe = Probe("tcp:vm:101", "vm:101", "127.0.0.1", port)
+    probe = PortTarget("tcp:vm:101", "vm:101", "127.0.0.1", port)
     now = clock.now().mono
     due = now - round(late * SECOND)
     sampler._ask([probe], due, due + SECOND)
@@ -251,7 +251,7 @@ def sampled(takes: int, away: tuple[int, int] = (0, 0), seconds: float = 4) -> t
     clock, heard = Slow(takes * MS, (away[0] * MS, away[1] * MS), round(seconds * SECOND)), Heard()
     asking = Sampler(clock, heard)
     with socket.create_server(("127.0.0.1", 0), backlog=128) as server:
-        asking._probes = [Probe("tcp:vm:101", "vm:101", "127.0.0.1", server.getsockname()[1])]
+        asking._probes = [PortTarget("tcp:vm:101", "vm:101", "127.0.0.1", server.getsockname()[1])]
         asking.fast()
         clock.over = lambda: setattr(asking, "_stopping", True)
         asking._loop()
@@ -284,7 +284,7 @@ def test_many_silent_guests_are_asked_less_often() -> None:
     asking = Sampler(clock, Heard())
     with socket.create_server(("127.0.0.1", 0), backlog=128) as server:
         port = server.getsockname()[1]
-        asking._probes = [Probe(f"tcp:vm:{n}", f"vm:{n}", "127.0.0.1", port) for n in range(200)]
+        asking._probes = [PortTarget(f"tcp:vm:{n}", f"vm:{n}", "127.0.0.1", port) for n in range(200)]
         asking.fast()
         clock.over = lambda: setattr(asking, "_stopping", True)
         asking._loop()
@@ -296,7 +296,7 @@ def test_who_has_just_fallen_silent_is_not_said_to_answer() -> None:
     clock, told = Slow(MS, (1050 * MS, 2450 * MS), 4 * SECOND), list[tuple[int, str, int]]()
     asking = Sampler(clock, Heard(), lambda probe, answer, first: told.append((clock.at // MS, answer, first // MS)))
     with socket.create_server(("127.0.0.1", 0), backlog=128) as server:
-        asking._probes = [Probe("tcp:vm:101", "vm:101", "127.0.0.1", server.getsockname()[1])]
+        asking._probes = [PortTarget("tcp:vm:101", "vm:101", "127.0.0.1", server.getsockname()[1])]
         asking.fast()
         clock.over = lambda: setattr(asking, "_stopping", True)
         asking._loop()
@@ -310,7 +310,7 @@ def test_a_faster_pace_and_the_end_do_not_wait_for_the_slow_second(monkeypatch: 
     asking = Sampler(clock, heard)
     with socket.create_server(("127.0.0.1", 0)) as server:
         server.settimeout(30)
-        asking.watch([Probe("tcp:vm:101", "vm:101", "127.0.0.1", server.getsockname()[1])])
+        asking.watch([PortTarget("tcp:vm:101", "vm:101", "127.0.0.1", server.getsockname()[1])])
         server.accept()[0].close()
         asking.fast()
         for _ in range(3):

@@ -14,7 +14,7 @@ from pytest_pveha.errors import SiteError, Unreachable
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import snapshot
 from pytest_pveha.observe.state.settings import changed
-from pytest_pveha.observe.state.snapshot import Snapshot, differences, patiently, surroundings
+from pytest_pveha.observe.state.snapshot import Snapshot, differences, surroundings, take_with_retries
 from tests.unit.observe.test_guests import Passing
 
 FOUND = Snapshot(
@@ -96,10 +96,10 @@ def test_one_late_answer_costs_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     seen = SimpleNamespace(site=SimpleNamespace(clock=clock), waiting=nullcontext, tell=lambda waiting_for, saw: None)
     seen.keep_looking = lambda: None
     observer = cast("Observer", seen)
-    assert patiently(observer) is FOUND
+    assert take_with_retries(observer) is FOUND
     begin = clock.mono
     with pytest.raises(SiteError, match="n2 is gone"):
-        patiently(observer)
+        take_with_retries(observer)
     assert clock.mono - begin < 90 * SECOND
 
 

@@ -15,7 +15,7 @@ from pytest_pveha.overview.calendar import calendar
 from pytest_pveha.overview.due import Due, Proven, State, due
 from pytest_pveha.overview.index import INDEX, known_sites, page, write_index
 from pytest_pveha.overview.metrics import write_metrics
-from pytest_pveha.overview.site import Declared, Run, Standing
+from pytest_pveha.overview.site import DeclaredSite, RunSummary, SiteStatus
 
 NOW = datetime(2026, 6, 1, 12, tzinfo=UTC)
 DAY = 86400.0
@@ -35,11 +35,11 @@ def proven(fault: str, days_ago: int, state: State = STATE) -> Proven:
     return Proven(fault, f"r{days_ago}", NOW - timedelta(days=days_ago), state)
 
 
-def standing(name: str = "berlin", **more: object) -> Standing:
+def standing(name: str = "berlin", **more: object) -> SiteStatus:
     """A site that was accepted 80 days ago, and is due in ten."""
-    run = Run("r80", "20260313T120000Z-r80", "2026-03-13T12:00:00+00:00", "accepted", {"Recovery": 157.4})
+    run = RunSummary("r80", "20260313T120000Z-r80", "2026-03-13T12:00:00+00:00", "accepted", {"Recovery": 157.4})
     later = Due(("power-cut as other",), "2026-06-11T12:00:00+00:00", "the interval is 90 days")
-    base = Standing(Declared(name, "c", False, 90 * DAY), run, (run,), run.at, 7, 12, (later,))
+    base = SiteStatus(DeclaredSite(name, "c", False, 90 * DAY), run, (run,), run.at, 7, 12, (later,))
     return replace(base, **more)  # type: ignore[arg-type]
 
 
@@ -96,7 +96,7 @@ def test_a_fault_whose_last_test_was_not_accepted_is_due() -> None:
 
 def test_a_site_without_any_proof_is_due() -> None:
     """Also if it has no run at all."""
-    new = Standing(Declared("new", "c", False, None))
+    new = SiteStatus(DeclaredSite("new", "c", False, None))
     assert new.overdue(NOW)
     assert lines(new, NOW) == ["DUE         new: no run that counts has proven anything yet"]
     assert not standing().overdue(NOW)
@@ -108,7 +108,7 @@ def test_the_calendar_can_be_read_by_others() -> None:
     """Each site has one event on its day; what is overdue is on today's; no character of a reason is lost."""
     why = "corosync.conf, ceph.conf; a \\ and a very long word: " + "ä€😀" * 40
     late = standing("höchst; wichtig", due=(Due(("a", "b"), "2026-05-01T00:00:00+00:00", why),))
-    content = calendar([standing(), late, Standing(Declared("new", "c", False, None))], NOW)
+    content = calendar([standing(), late, SiteStatus(DeclaredSite("new", "c", False, None))], NOW)
     assert max(map(len, content.split(b"\r\n"))) <= 75
     assert b"\n" not in content.replace(b"\r\n", b"")
     read = Calendar.from_ical(content)
@@ -124,7 +124,7 @@ def test_the_calendar_can_be_read_by_others() -> None:
 def test_the_metrics_say_when_and_what(tmp_path: Path) -> None:
     """Moments in epoch seconds, one verdict that is 1, and no metric for what is unknown."""
     path = tmp_path / "pveha.prom"
-    write_metrics(path, [standing(), Standing(Declared("new", "c", True, None))], NOW)
+    write_metrics(path, [standing(), SiteStatus(DeclaredSite("new", "c", True, None))], NOW)
     assert [file.name for file in tmp_path.iterdir()] == ["pveha.prom"]
     families = text_string_to_metric_families(path.read_text())
     samples = {

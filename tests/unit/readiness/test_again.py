@@ -32,7 +32,7 @@ def site(monkeypatch):
     monkeypatch.setattr(again, "wait_until", lambda condition, *_, **__: state.waits.append(condition.name))
     nodes = Nodes(SimpleNamespace(name=name) for name in ("n1", "n2"))
     observer = SimpleNamespace(site=SimpleNamespace(clock=LiveClock(), nodes=nodes), last=state.boots.get)
-    state.checks = again.Again(observer)
+    state.checks = again.RepeatedChecks(observer)
     return state
 
 

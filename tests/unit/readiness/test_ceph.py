@@ -315,7 +315,7 @@ def test_clean_is_waited_for_until_it_can_be_believed() -> None:
     changed()
     begin = CLOCK.now().mono
     assert ceph_map.settled(looks)[1].verdict == "cant_tell"
-    assert ceph_map.PATIENCE <= (CLOCK.now().mono - begin) / SECOND < ceph_map.PATIENCE + 2
+    assert ceph_map.STATUS_TIMEOUT <= (CLOCK.now().mono - begin) / SECOND < ceph_map.STATUS_TIMEOUT + 2
 
 
 def test_groups_that_find_themselves_are_waited_for() -> None:

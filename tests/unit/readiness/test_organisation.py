@@ -11,7 +11,7 @@ import pytest
 from inventory_texts import SIMULATED
 
 from pytest_pveha.clock import SECOND, Instant
-from pytest_pveha.inventory import Site, load
+from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness import organisation
 from pytest_pveha.readiness.check import Check
@@ -26,7 +26,7 @@ def at(moment: datetime) -> Observer:
     return cast("Observer", SimpleNamespace(site=SimpleNamespace(clock=SimpleNamespace(now=lambda: now))))
 
 
-def site(tmp_path: Path, more: str = "") -> Site:
+def site(tmp_path: Path, more: str = "") -> InventoryFile:
     path = tmp_path / "site.yml"
     path.write_text(SIMULATED + more)
     return load(path)

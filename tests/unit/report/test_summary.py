@@ -12,7 +12,7 @@ from pytest_pveha.judge.registry import MEASURES
 from pytest_pveha.report import markdown
 from pytest_pveha.report.findings import findings
 from pytest_pveha.report.html import render
-from pytest_pveha.report.summary import Headline, Summary, figures, summarise
+from pytest_pveha.report.summary import KeyFigure, Summary, figures, summarise
 from pytest_pveha.report.terminal import summary_lines
 
 
@@ -21,7 +21,7 @@ def summary(verdict: dict[str, Any], **environment: Any) -> Summary:
     return summarise(verdict, {**samples.run()[2], **environment})
 
 
-def headline(short: Summary, name: str) -> Headline:
+def headline(short: Summary, name: str) -> KeyFigure:
     (found,) = (each for each in short.headlines if name in each.name)
     return found
 

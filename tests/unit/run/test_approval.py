@@ -15,9 +15,9 @@ from inventory_texts import CONSENT, REAL
 
 from pytest_pveha.errors import UnsafeTarget, UsageError
 from pytest_pveha.evidence import sshsig
-from pytest_pveha.inventory import Site, load, node_digest
+from pytest_pveha.inventory import InventoryFile, load, node_digest
 from pytest_pveha.run.approval import NAMESPACE, approve, approved, needed
-from pytest_pveha.run.plan import Scene, Subject, canonical, plan
+from pytest_pveha.run.plan import PlanScene, Subject, canonical, plan
 from pytest_pveha.scenario.destructive_marker import Declared
 
 NOON = datetime(2026, 3, 1, 22, 0, tzinfo=UTC)
@@ -41,11 +41,11 @@ class Desk:
     subjects: list[Subject] = field(default_factory=lambda: [CUT])
 
     @property
-    def site(self) -> Site:
+    def site(self) -> InventoryFile:
         return load(self.folder / "site.yml")
 
-    def scene(self) -> Scene:
-        return Scene("prod1", ("pve1", "pve2"), (), connected=True, master="pve1")
+    def scene(self) -> PlanScene:
+        return PlanScene("prod1", ("pve1", "pve2"), (), connected=True, master="pve1")
 
     def draw(self) -> dict[str, Any]:
         """The plan as it would be made now."""

@@ -15,7 +15,7 @@ from pytest_pveha.faults.fault import Act, QuorumLoss, Reach
 from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.faults.safety.interlock import losses
 from pytest_pveha.faults.storage import StorageCut
-from pytest_pveha.inventory import Site as Inventory
+from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.run import permission as permission_module
 from pytest_pveha.run.permission import Permission
@@ -32,7 +32,7 @@ FOUND = Snapshot("prod", True, {}, {}, {}, {})
 def permission(site_reset: bool = False, **mark: Any) -> Permission:
     """What a test with that mark may do on a real site, without a consent."""
     inventory = SimpleNamespace(simulated=False, path="prod.yml", model=SimpleNamespace(consent=None))
-    permission = Permission(cast("Inventory", inventory), FOUND)
+    permission = Permission(cast("InventoryFile", inventory), FOUND)
     permission.declare(Declared(site_reset=site_reset, **mark))
     return permission
 
@@ -66,7 +66,7 @@ def test_a_storage_is_cut_no_longer_than_was_agreed(monkeypatch: pytest.MonkeyPa
     def cut(lasting: float, consent: object) -> None:
         fault = StorageCut("t", ("n1",), "nfs", (("192.0.2.5", 2049),), (), lasting, lasting + 15, None)
         inventory = SimpleNamespace(simulated=True, path="prod.yml", model=SimpleNamespace(consent=consent))
-        Permission(cast("Inventory", inventory), FOUND).allow(fault, "nfs")
+        Permission(cast("InventoryFile", inventory), FOUND).allow(fault, "nfs")
 
     monkeypatch.setattr(permission_module, "consent_refusal", lambda inventory, **words: None)
     agreed = SimpleNamespace(storage_cut=30.0)
@@ -80,7 +80,7 @@ def test_a_test_must_end_within_the_consents_window() -> None:
     """With its heal: what would take longer isn't begun on a real site."""
     consent = SimpleNamespace(not_after=LiveClock().utc() + timedelta(minutes=20))
     inventory = SimpleNamespace(simulated=False, model=SimpleNamespace(consent=consent))
-    asked = Permission(cast("Inventory", inventory), FOUND)
+    asked = Permission(cast("InventoryFile", inventory), FOUND)
     asked.refuse_late(14 * 60)
     with pytest.raises(PreflightRefused):  # the run would stop in the middle of it
         asked.refuse_late(20 * 60 - WINDOW_END + 5)

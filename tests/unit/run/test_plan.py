@@ -14,13 +14,13 @@ from hypothesis import strategies as st
 from inventory_texts import CONSENT, REAL, SIMULATED
 
 from pytest_pveha.errors import UsageError
-from pytest_pveha.inventory import Site, load, node_digest
+from pytest_pveha.inventory import InventoryFile, load, node_digest
 from pytest_pveha.inventory.rooms import third_room
 from pytest_pveha.report.plan import plan_lines
 from pytest_pveha.run.plan import (
     Document,
+    PlanScene,
     Resident,
-    Scene,
     Subject,
     canonical,
     declared_scene,
@@ -40,16 +40,16 @@ OTHER = Subject("t.py::test_cut[other-1]", "It is fenced.", POWER, role="other-1
 LOOKS = Subject("t.py::test_ready", "It is ready.", None)
 
 
-def site_of(folder: Path, text: str) -> Site:
+def site_of(folder: Path, text: str) -> InventoryFile:
     """The site of that text."""
     path = folder / "site.yml"
     path.write_text(text)
     return load(path)
 
 
-def scene(*guests: Resident, master: str = "pve1", busy: str = "pve2") -> Scene:
+def scene(*guests: Resident, master: str = "pve1", busy: str = "pve2") -> PlanScene:
     """A live site of two nodes."""
-    return Scene("prod1", ("pve1", "pve2"), guests, connected=True, master=master, busy={busy: 1})
+    return PlanScene("prod1", ("pve1", "pve2"), guests, connected=True, master=master, busy={busy: 1})
 
 
 def hit(document: Document, number: int = 0) -> list[str]:

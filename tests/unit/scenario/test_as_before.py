@@ -28,7 +28,7 @@ def site(monkeypatch):
     def compare(observer, guest, node, marks):
         return state.answers.get((guest.sid, node), yes(""))
 
-    monkeypatch.setattr(as_before, "Again", lambda observer: None)
+    monkeypatch.setattr(as_before, "RepeatedChecks", lambda observer: None)
     monkeypatch.setattr(as_before, "SameNodes", lambda observer: None)
     monkeypatch.setattr(as_before, "wait_until", lambda *_, **__: None)
     monkeypatch.setattr(as_before.same_guest, "read_marks", read_marks)
@@ -38,7 +38,7 @@ def site(monkeypatch):
     observer = SimpleNamespace(
         site=SimpleNamespace(clock=LiveClock(), guests=guests), last=seen.get, write=lambda kind, data: None
     )
-    state.before = as_before.AsBefore(observer)
+    state.before = as_before.Baseline(observer)
     state.scene = SimpleNamespace(running=lambda: HOME, restarted=lambda: {"vm:101": "n1"})
     return state
 

@@ -27,9 +27,9 @@ class Field:
         site = SimpleNamespace(clock=self, cluster=cluster, has_ceph=ceph)
         observer: Any = SimpleNamespace(look=lambda: None, site=site)
         session: Any = SimpleNamespace(standing=standing, injected=lambda *words, **how: nullcontext())
-        keeping: Any = SimpleNamespace(tag=lambda name: f"pveha-0a1b2c3d-{name}")
+        dead_men: Any = SimpleNamespace(tag=lambda name: f"pveha-0a1b2c3d-{name}")
         nobody: Any = None
-        self.faults = Injection(observer, nobody, session, keeping, nobody)
+        self.faults = Injection(observer, nobody, session, dead_men, nobody)
 
     def now(self) -> Instant:
         return Instant(self.mono, self.mono)

@@ -7,17 +7,17 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_pveha.inventory import Site
+from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.selection.needs import not_applicable, unprovable
 
 
-def inventory(nodes: int, algorithm: str | None) -> Site:
+def inventory(nodes: int, algorithm: str | None) -> InventoryFile:
     """So many nodes, and a quorum device of that algorithm."""
     device = None if algorithm is None else SimpleNamespace(algorithm=algorithm)
     model = SimpleNamespace(
         nodes=dict.fromkeys(range(nodes)), quorum_device=device, simulator=None, cluster=SimpleNamespace(proxmox=True)
     )
-    return cast("Site", SimpleNamespace(model=model))
+    return cast("InventoryFile", SimpleNamespace(model=model))
 
 
 def item(**needs: Any) -> pytest.Item:
@@ -49,11 +49,11 @@ def test_one_guest_is_no_two() -> None:
     assert not_applicable(item(guests=1), site) is None
 
 
-def networked(networks: dict[str, Any]) -> Site:
+def networked(networks: dict[str, Any]) -> InventoryFile:
     """A real site with these networks."""
     proxmox = SimpleNamespace(proxmox=True)
     model = SimpleNamespace(cluster=proxmox, simulator=None, networks=networks, ceph=None, quorum_device=None)
-    return cast("Site", SimpleNamespace(model=model, simulated=False))
+    return cast("InventoryFile", SimpleNamespace(model=model, simulated=False))
 
 
 @pytest.mark.parametrize(

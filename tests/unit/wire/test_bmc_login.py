@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pytest_pveha.clock import SECOND, Instant, LiveClock
-from pytest_pveha.wire.bmc_login import AGAIN, Login, LoginRefused, Refusals
+from pytest_pveha.wire.bmc_login import AGAIN, Login, LoginRefused, RefusedLogins
 
 
 class Hand(LiveClock):
@@ -19,7 +19,7 @@ class Hand(LiveClock):
 
 def test_one_account_has_one_memory() -> None:
     """Two machines behind one BMC have one account; another user, port or password is another login."""
-    refusals = Refusals(Hand())
+    refusals = RefusedLogins(Hand())
     secrets = ["wrong"]
     one, other = (Login("bmc", 443, "pveha", lambda: secrets[0], refusals) for _ in range(2))
     one.password()
@@ -36,7 +36,7 @@ def test_one_account_has_one_memory() -> None:
 def test_a_password_that_was_good_is_tried_once_more_later() -> None:
     """Healing may need it, and the BMC may have lost its directory for a while; one that never was good stays out."""
     clock = Hand()
-    refusals = Refusals(clock)
+    refusals = RefusedLogins(clock)
     good, bad = (Login("bmc", 443, user, lambda: "secret", refusals) for user in ("good", "bad"))
     for login in (good, bad):
         login.password()

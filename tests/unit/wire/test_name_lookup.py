@@ -16,7 +16,7 @@ from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.errors import TimedOut, Unreachable
 from pytest_pveha.observe import reachable
 from pytest_pveha.observe.reachable import answering
-from pytest_pveha.observe.watchers.sampler import Probe, Sampler
+from pytest_pveha.observe.watchers.sampler import PortTarget, Sampler
 from pytest_pveha.wire import name_lookup
 from pytest_pveha.wire.tcp import Address, Hold
 
@@ -99,10 +99,12 @@ def test_silence_of_a_name_proves_nothing(resolver: Resolver) -> None:
     clock = LiveClock()
     with pytest.raises(Unreachable, match=r"whether anything answers at gone\.example:22 cannot be told: the name"):
         answering(clock, [("gone.example", 22)])
-    assert heard(Probe("p", "s", "gone.example", 22)) == [("unknown", "this machine: no address of gone.example yet")]
+    assert heard(PortTarget("p", "s", "gone.example", 22)) == [
+        ("unknown", "this machine: no address of gone.example yet")
+    ]
 
 
-def heard(probe: Probe) -> list[tuple[str, str]]:
+def heard(probe: PortTarget) -> list[tuple[str, str]]:
     """What the sampler hears there in half a second."""
     lines: list[tuple[str, str]] = []
     sampler = Sampler(
@@ -132,8 +134,8 @@ def test_ipv6_is_reached(six: socket.socket) -> None:
     with socket.create_server(("::1", 0), family=socket.AF_INET6) as closed:
         nobody = closed.getsockname()[1]
     assert answering(LiveClock(), [("::1", port), ("::1", nobody)]) == [("::1", port), ("::1", nobody)]
-    assert heard(Probe("p", "s", "::1", port)) == [("good", "connected")]
-    assert heard(Probe("p", "s", "::1", nobody)) == [("bad", "ECONNREFUSED")]
+    assert heard(PortTarget("p", "s", "::1", port)) == [("good", "connected")]
+    assert heard(PortTarget("p", "s", "::1", nobody)) == [("bad", "ECONNREFUSED")]
     hold = Hold()
     with Address("::1", port).connect(hold) as sock:
         assert sock.getpeername()[:2] == ("::1", port)
@@ -145,7 +147,7 @@ def test_a_name_of_both_kinds_is_probed_one_way(resolver: Resolver, six: socket.
     resolver.knows = {"six.example": ["::1"], "both.example": ["::1", "127.0.0.1"]}
     assert answering(LiveClock(), [("six.example", port)]) == [("six.example", port)]
     name_lookup.ways("both.example", port)
-    assert heard(Probe("p", "s", "both.example", port)) == [("bad", "ECONNREFUSED")]
+    assert heard(PortTarget("p", "s", "both.example", port)) == [("bad", "ECONNREFUSED")]
 
 
 def test_an_answer_of_the_network_is_nobodys(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -16,7 +16,7 @@ NEARFULL = 0.85
 
 
 @dataclass(frozen=True, slots=True)
-class Source:
+class RestoreSource:
     """A backup that is to be restored, and the storage that it is restored to. None: that cannot be told."""
 
     verification: str | None
@@ -32,14 +32,14 @@ class RestoreSurvey(Survey):
     """The backup that is to be restored."""
 
     @cached_property
-    def source(self) -> Source | None:
+    def source(self) -> RestoreSource | None:
         """The backup; None where nothing is to be restored."""
         copy = self.reach.restoring
         if copy is None:
             return None
         site = self.site
         if site.backups is None:
-            return Source(None, None, None, None)
+            return RestoreSource(None, None, None, None)
         room = site.backups.room(copy.storage, copy.node, self.deadline())
         backups = site.backups.of(copy.sid, copy.node, self.deadline())
         backup = next((backup for backup in backups if backup.volume == copy.volume), None)
@@ -48,7 +48,7 @@ class RestoreSurvey(Survey):
             key = None
             with suppress(SiteError):
                 key = site.backups.key_on(site.nodes[copy.node], self.deadline())
-        return Source(
+        return RestoreSource(
             backup.verification if backup is not None else None,
             key,
             room.total if room.active else None,

@@ -171,7 +171,8 @@ def brief(survey: VoteSurvey, reach: Reach) -> str | None:
         return None
     return (
         f"watchdogs: the nodes undo this cut after {reach.act.undone_by:.1f} s, and are one ring again up to "
-        f"{ring.consensus + corosync.REJOIN:.1f} s later; a watchdog may bite {corosync.PATIENCE:g} s after the cut"
+        f"{ring.consensus + corosync.REJOIN:.1f} s later; a watchdog may bite "
+        f"{corosync.WATCHDOG_GIVES_UP:g} s after the cut"
     )
 
 
