@@ -18,7 +18,7 @@ help:
 	@echo "make demo      the main job on a simulated site with Ceph and backups (2 to 3 minutes);"
 	@echo "               the report lies in reports/latest"
 	@echo "make test      lint, types, and tests (TESTERS=$(TESTERS) at the same time)"
-	@echo "make test-slow  thirty more whole runs on simulated sites (two minutes)"
+	@echo "make test-slow  more whole runs on simulated sites (five minutes)"
 	@echo "make test-daemons  the tests against real daemons, as root (LABS=$(LABS) laboratories side by side; ten minutes);"
 	@echo "               installs Debian's packages for them (AGAIN=1: only what failed the last time, one by one)"
 	@echo "make coverage  the tests again, with what they reached"
@@ -28,7 +28,7 @@ help:
 	@echo "               against the truth; STRIKES=K/N plays every N-th case from the K-th on;"
 	@echo "               the tables are in $(PROOF)/tables.md"
 	@echo "make corpus    play the demo, every planted defect and every healthy site again, and store their journals in"
-	@echo "               tests/corpus (half an hour); ONLY=NAME plays the defects and sites with that name"
+	@echo "               tests/corpus (twenty minutes); ONLY=NAME plays the defects and sites with that name"
 	@echo "make corpus-results  store today's results of these journals, after a correction of the judge"
 	@echo "make pages     the meanings of the inventory's keys, from the models into docs/reference"
 	@echo "make lock      the lock files anew from pyproject.toml (needs uv)"
@@ -43,6 +43,7 @@ demo: $(VENV)/run.stamp
 	$(BIN)/pytest --inventory inventories/sim-hyperconverged.yml -m destructive --pveha-signing-key $(VENV)/demo-key
 	@echo "report: file://$(CURDIR)/reports/latest/report.html"
 
+# A test that needs a program which is missing is skipped, and the summary says what to install.
 # mypy uses one CPU for a minute, so it runs beside the tests. What it says comes after them.
 test: lint
 	@said=$$(mktemp); trap 'rm -f $$said' EXIT; trap 'kill $$mypy; exit 130' INT TERM; \
@@ -58,10 +59,10 @@ types: $(VENV)/dev.stamp
 	$(BIN)/mypy
 
 unit: $(VENV)/dev.stamp
-	$(BIN)/pytest tests -q -W error $(HANGS) -n $(TESTERS) --dist worksteal -m "not proof and not slow and not daemons"
+	$(BIN)/pytest tests -q -W error $(HANGS) -rfEs -n $(TESTERS) --dist worksteal -m "not proof and not slow and not daemons"
 
 test-slow: $(VENV)/dev.stamp
-	$(BIN)/pytest tests -q -W error $(HANGS) -n $(TESTERS) --dist loadfile -m "slow and not proof"
+	$(BIN)/pytest tests -q -W error $(HANGS) -n $(TESTERS) -rfEs --dist worksteal -m "slow and not proof"
 
 # what the tests write on this host: gone at the end, and a killed run's when the next one begins
 LAB_FILES := /tmp/pveha-lab-$(shell printf %s "$(CURDIR)" | cksum | cut -d' ' -f1)

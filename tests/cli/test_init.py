@@ -137,6 +137,7 @@ def typed(shell: Shell, answers: list[str], *words: str) -> subprocess.Completed
     )
 
 
+@pytest.mark.slow
 def test_from_nothing_to_a_plan(somebody: Somebody) -> None:
     """The site is ready and planned for as it was described; only the consent was added."""
     done, path = described(somebody, "whole.yml")

@@ -56,6 +56,7 @@ def with_pveha(workspace: Shell, script: str) -> str:
     return f"{fake}:{workspace.environment['PATH']}"
 
 
+@pytest.mark.slow
 def test_the_exit_code_of_pytest_is_that_of_the_step(workspace: Shell) -> None:
     """Also if it isn't 0, although ``sh -e`` ends at the first error."""
     plan = step(workspace, "plan")

@@ -70,6 +70,7 @@ def test_bad_input_gets_one_clear_message(shell: Shell, sites: Path, words: tupl
     assert said in done.err
 
 
+@pytest.mark.slow
 def test_an_interrupted_command_leaves_no_process(shell: Shell, sites: Path) -> None:
     """SIGTERM ends the tests of all sites, after the present one, before the command itself ends."""
     (shell.place / "test_it.py").write_text(

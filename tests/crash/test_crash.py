@@ -548,6 +548,7 @@ def test_a_run_killed_before_its_first_fault_leaves_the_cluster_free(here: Place
     assert by_hand(inventory) == 0
 
 
+@pytest.mark.slow
 def test_the_next_run_is_refused_until_it_is_healed(here: Place) -> None:
     """On this machine by the register, elsewhere by what the nodes remember; healed from elsewhere it goes on."""
     inventory = here.inventory(boot_seconds=40)

@@ -76,6 +76,7 @@ def test_a_guest_that_is_on_its_way_arrives_first() -> None:
     assert outcome.verdict["left"]["differences"] == []
 
 
+@pytest.mark.slow
 def test_what_a_fault_leaves_behind_is_named() -> None:
     """A node with an old corosync.conf, a full disk, a lost mount and a dead daemon isn't as found, nor are files."""
     defects = ["old-corosync-conf", "full-disk-after-boot", "disk-not-mounted-after-boot", "scheduler-stays-down"]
@@ -137,6 +138,7 @@ def test_a_replication_job_must_succeed_again_before_the_run_ends() -> None:
     assert outcome.verdict["verdict"] == "rejected"
 
 
+@pytest.mark.slow
 def test_a_guest_that_the_run_had_to_start_is_told() -> None:
     """It is not started with its node: the test is accepted, and verdict and terminal say who started it."""
     outcome, _ = played(guests=[{"id": "vm:107", "node": "pve1", "ha": False, "onboot": False}])

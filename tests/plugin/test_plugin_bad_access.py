@@ -122,6 +122,7 @@ def unlisted_guest(described: Described, place: Path) -> None:
     ],
     ids=lambda value: getattr(value, "__name__", None),
 )
+@pytest.mark.slow
 def test_nothing_is_broken(
     site: Embedded, tmp_path: Path, spoil: Callable[[Described, Path], None], code: int, words: str
 ) -> None:

@@ -74,6 +74,7 @@ def pveha(bench: Bench, *words: str) -> str:
     return done.out
 
 
+@pytest.mark.slow
 def test_the_site_is_healed_first_and_the_report_written_later(bench: Bench) -> None:
     """Nothing is begun any more, exit code 8; with room again `pveha heal` and `pveha judge` complete the folder."""
     bench.file("conftest.py", FULL)

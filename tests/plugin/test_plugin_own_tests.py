@@ -83,6 +83,7 @@ def pytest_unconfigure(config):
 """
 
 
+@pytest.mark.slow
 def test_testinfra_is_loaded_for_those_who_use_it(bench: Bench) -> None:
     """A run whose tests do not ask for ``node.host`` does without."""
     for wants, code in ((False, "run.check(CHECKS[0])"), (True, "node.host")):

@@ -348,6 +348,7 @@ def test_beside_them(nodes, guests, faults, run):
 '''
 
 
+@pytest.mark.slow
 def test_guests_that_are_stopped(new_bench: MakeBench) -> None:
     """HA takes a stopped guest off a lost node, and a disabled one not: neither costs a verdict, and both are home."""
     bench = new_bench()
@@ -426,6 +427,7 @@ def test_unseen(guests, run):
     assert bench.register == []
 
 
+@pytest.mark.slow
 def test_dirty_is_7(dirty: tuple[Bench, Result]) -> None:
     """What cannot be healed makes the run dirty, names what to do by hand, and is on the register."""
     bench, result = dirty
@@ -544,6 +546,7 @@ def test_left_out_as_whole_files(new_bench: MakeBench) -> None:
     }
 
 
+@pytest.mark.slow
 def test_left_out_of_an_installation(new_bench: MakeBench) -> None:
     """Suites named as modules have the same ids however they are asked for, and those passed over are listed."""
     bench = new_bench()

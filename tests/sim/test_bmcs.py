@@ -186,6 +186,7 @@ def test_the_same_seed_gives_the_same_journal_by_redfish() -> None:
     assert journals[0] == journals[1]
 
 
+@pytest.mark.slow
 def test_power_loss_is_proven_by_redfish() -> None:
     """The suite accepts a site whose BMCs speak Redfish, each in another maker's way, one of them slow."""
     with whole_run.place() as place:

@@ -40,6 +40,7 @@ ADMINISTRATORS = ("types_qm_set", "clicks", "backs_up", "moves_a_guest", "create
     ],
     ids=["administrators", "guests-power-off", "containers-power-off"],
 )
+@pytest.mark.slow
 def test_their_work_is_no_harm(names: tuple[str, ...], told: tuple[str, ...]) -> None:
     """What Proxmox VE logs explains backups, edits, new guests, migrations and reboots. Nothing is undone."""
     with whole_run.place() as here:

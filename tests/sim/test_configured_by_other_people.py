@@ -28,6 +28,7 @@ def test_beside_a_colleague(nodes, faults, run):
 '''
 
 
+@pytest.mark.slow
 def test_edited_guests_and_options_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     """The access logs say who changed what, so the test is accepted, and the next one too."""
     with whole_run.place() as here:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import pytest
 import whole_run
 
 SUITES = whole_run.ROOT / "suites" / "nodes"
 
 
+@pytest.mark.slow
 def test_two_tests_judge_one_power_loss() -> None:
     """The power is cut once, and both tests have claims and verdicts of their own."""
     with whole_run.place() as here:

@@ -49,6 +49,7 @@ def verdicts(outcome: Outcome) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("policy", ["conditional", *(pytest.param(p, marks=pytest.mark.proof) for p in OTHERS)])
+@pytest.mark.slow
 def test_a_policy_without_migration_keeps_what_it_promises(policy: str) -> None:
     """Everything but the claim that guests move, which that site's owner has waived."""
     waiver = {"test": MOVES, "reason": f"the policy is {policy}", "owner": "ha-team", "expires": "2099-01-01"}
@@ -88,6 +89,7 @@ def test_the_crm_master_reboots_too(policy: str) -> None:
     ("home", "role", "stops"),
     [pytest.param("pve3", "other-1", 1, marks=pytest.mark.proof), ("pve2", "crm-master", 2)],
 )
+@pytest.mark.slow
 def test_another_master_is_made_where_nothing_would_be_proven(home: str, role: str, stops: int) -> None:
     """All guests run on one node: it plays the role though pve3 leads at first, and pve1 follows."""
     guests = [{"id": f"vm:{number}", "tier": "gold", "preferred_node": home} for number in (101, 102)]

@@ -23,7 +23,7 @@ from tests.corpus import journals
 from tests.proof import in_turn, keep, share
 
 OFTEN = ("backed-up-encrypted-and-live",)
-"""Played in every run of the project's own tests; the others in the proof."""
+"""Played by ``make test-slow``; the others in the proof."""
 
 
 @pytest.fixture
@@ -113,6 +113,7 @@ def test_the_table_knows_what_is_said_on_site_alone() -> None:
     "variant",
     in_turn(VARIANTS, lambda variant: variant.name in OFTEN),
 )
+@pytest.mark.slow
 def test_a_suite_is_green_on(variant: Variant, here: whole_run.Place) -> None:
     """The one test that the table names for a quick look at this site, whose nodes boot fast."""
     assert_green(here, variant, variant.quick, boot_seconds=40)
