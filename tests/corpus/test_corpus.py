@@ -1,0 +1,43 @@
+"""The judge gives every stored journal the results that were stored with it."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.corpus.journals import HERE, case, cases, expected, judged
+from tests.mutants.test_planted_defects import CATCHES, REFUSED, REFUSED_RUN
+from tests.variants.variants import VARIANTS
+
+LARGEST = 25_000_000
+"""Bytes that the corpus may take."""
+
+
+@pytest.mark.parametrize("name", cases())
+def test_a_stored_journal_keeps_its_results(name: str) -> None:
+    """If a difference is a correction, `make corpus-results` stores it."""
+    assert judged(name) == expected()[name]
+
+
+def test_every_planted_defect_and_healthy_site_has_a_journal() -> None:
+    """`make corpus ONLY=NAME` plays a new one. The journal of one that is gone must be deleted."""
+    wanted = {
+        case("demo", "demo"),
+        case("defects", REFUSED_RUN),
+        *(case("defects", name) for name in CATCHES if name not in REFUSED),
+        *(case("sites", variant.name) for variant in VARIANTS),
+    }
+    assert {name for name in cases() if not name.startswith(("real/", "released/"))} == wanted
+    assert expected().keys() == cases().keys()
+
+
+@pytest.mark.parametrize("name", [name for name in CATCHES if name not in REFUSED])
+def test_the_stored_result_of_a_defect_is_the_promised_one(name: str) -> None:
+    """So storing new results can't turn a defect into a pass."""
+    catch = CATCHES[name][1]
+    test = catch.test.rpartition("::")[2]
+    rows = (line.rpartition(": ") for line in expected()[case("defects", name)])
+    assert {verdict for shown, _, verdict in rows if test in (shown, shown.partition("[")[0])} == {catch.verdict}
+
+
+def test_the_corpus_is_small() -> None:
+    assert sum(path.stat().st_size for path in HERE.rglob("*") if path.suffix in (".xz", ".txt")) < LARGEST
