@@ -55,6 +55,9 @@ CATCH_UP = 10.0
 WARMS_UP = 300.0
 """Seconds in which a guest that has moved or booted must be as fast as before."""
 
+GLANCE = 1.5
+"""Seconds for a first timing of such a guest. Only one that seems slower then is timed for longer."""
+
 CANARIES_WRITE = 8 * SECOND
 """Nanoseconds for which canaries write before a fault: enough for 30 writes, even if only four succeed in a second."""
 
@@ -193,24 +196,30 @@ class Watch:
         timed = {guest.sid for guest in site.guests if guest.probes or guest.canary}
         left = {sid: node for sid, node in places.items() if sid in timed}
         until, answers = site.clock.deadline(WARMS_UP), dict[str, Answer]()
+        for sid, _, times in self._slowdowns(left, GLANCE) if left else ():
+            if max(times.low, times.value or 0) > objective:
+                answers[sid] = cant_tell(f"on {left[sid]} it seemed slower than before, and couldn't be timed again")
+            answers.setdefault(sid, yes(""))
+        left = {sid: left[sid] for sid, answer in answers.items() if answer.verdict != "yes"}
         while left and not until.expired():
             self._observer.tell("guests are as fast as before", together(answers, "").saw)
-            for sid, what, times in sorted(self._slowdowns(left), key=lambda row: row[2].low):  # the worst counts
+            timings = self._slowdowns(left, CANARIES_WRITE / SECOND)
+            for sid, what, times in sorted(timings, key=lambda row: row[2].low):  # the worst counts
                 saw = f"on {left[sid]} {what} {times} as long as before ({times.about}; allowed: {objective:g})"
                 answers[sid] = no(saw) if times.low > objective else yes(saw)
-            left = {sid: left[sid] for sid, answer in answers.items() if answer.verdict == "no"}
+            left = {sid: left[sid] for sid, answer in answers.items() if answer.verdict != "yes"}
         answer = together(answers, f"{len(answers)} guests that moved or started anew were timed, and none is slower")
         if left and (work := work_under_way(self._observer)):
             return cant_tell(f"{answer.saw}; that may be because of {work}")
         return answer
 
-    def _slowdowns(self, places: Mapping[str, str]) -> Iterator[tuple[str, str, Measured]]:
-        """Time the guests for some seconds. Yield for each how many times as long as before something takes."""
+    def _slowdowns(self, places: Mapping[str, str], seconds: float) -> Iterator[tuple[str, str, Measured]]:
+        """Time the guests. Yield for each how many times as long as before something takes."""
         clock = self._observer.site.clock
         with self.fast(), self.ledger.timing(places) as writes:
             self._times.afresh(clock.now().mono)
             self.mark()
-            clock.sleep(CANARIES_WRITE / SECOND)
+            clock.sleep(seconds)
             self.mark()
             clock.sleep(TOLD)
         for sid in places:
