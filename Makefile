@@ -94,10 +94,13 @@ proof: $(VENV)/dev.stamp
 	$(BIN)/python benchmarks/tables.py $(PROOF); exit $$status
 	$(BIN)/python benchmarks/figures.py --only truth --seeds 200
 
+PLANTING = $(shell $(BIN)/python -c "from tests.corpus.journals import BY_OWN_TESTS; print(*set(BY_OWN_TESTS.values()))")
+
 corpus: $(VENV)/dev.stamp $(if $(ONLY),,demo)
 	$(if $(ONLY),,CORPUS=1 $(BIN)/python -m tests.corpus.journals reports/latest)
 	CORPUS=1 $(BIN)/pytest tests/mutants/test_planted_defects.py tests/variants/test_variants.py -q -W error $(HANGS) \
 	-n $(TESTERS) --dist worksteal -k "(caught_and_named or refuses_is_named or a_suite_is_green)$(if $(ONLY), and $(ONLY))"
+	$(if $(ONLY),,CORPUS=1 $(BIN)/pytest $(PLANTING) -q -W error $(HANGS) -n $(TESTERS) --dist worksteal)
 	@$(MAKE) --no-print-directory corpus-results
 
 corpus-results: $(VENV)/dev.stamp

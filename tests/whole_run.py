@@ -157,7 +157,12 @@ def command(inventory: Path, place: Place, *words: str, suites: Path = ROOT / "s
 
 def run(inventory: Path, place: Place, *words: str, suites: Path = ROOT / "suites") -> Outcome:
     """Run the suites and return the results. Fails if the run leaves no verdict."""
-    return outcome_of(ended(inventory, place, *words, suites=suites), place)
+    outcome = outcome_of(ended(inventory, place, *words, suites=suites), place)
+    if os.environ.get("CORPUS"):
+        from tests.corpus.journals import keep_planted  # it loads the simulator
+
+        keep_planted(inventory, outcome.folder)
+    return outcome
 
 
 def ended(inventory: Path, place: Place, *words: str, suites: Path = ROOT / "suites", limit: float = LIMIT) -> Ended:

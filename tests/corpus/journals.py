@@ -20,13 +20,16 @@ from typing import Any
 
 from pytest_pveha.judge.verdict import UNCOUNTED, judge
 from pytest_pveha.record.journal import Line, read
+from pytest_pveha.sim.defects import DEFECTS
 
 HERE = Path(__file__).parent
 SUFFIX = ".jsonl.xz"
-PLAYED = ("defects", "demo", "sites")
+PLAYED = ("defects", "demo", "own-tests", "sites")
 """The groups that ``make corpus`` plays. Each has a folder of journals here."""
 GROUPS = (*PLAYED, "real", "released")
 """Each has a file of results here."""
+BY_OWN_TESTS = {name: defect.caught_by for name, defect in DEFECTS.items() if defect.caught_by.startswith("tests/")}
+"""The defects that one of our own tests plants, often together with others, each with that test's file."""
 
 
 def case(group: str, name: str) -> str:
@@ -40,6 +43,12 @@ def keep(group: str, name: str, run_folder: Path) -> None:
         path = HERE / f"{case(group, name)}{SUFFIX}"
         path.parent.mkdir(exist_ok=True)
         path.write_bytes(lzma.compress((run_folder / "journal.jsonl").read_bytes()))
+
+
+def keep_planted(inventory: Path, run_folder: Path) -> None:
+    """Store the journal of a run with such defects under their names."""
+    if names := sorted(BY_OWN_TESTS.keys() & set(re.findall(r"[\w-]+", inventory.read_text()))):
+        keep("own-tests", ".".join(names), run_folder)
 
 
 @cache

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
+from pytest_pveha.sim.defects import DEFECTS
 from tests.corpus.journals import HERE, case, cases, expected, judged
 from tests.mutants.test_planted_defects import CATCHES, REFUSED, REFUSED_RUN
 from tests.variants.variants import VARIANTS
@@ -26,7 +29,10 @@ def test_every_planted_defect_and_healthy_site_has_a_journal() -> None:
         *(case("defects", name) for name in CATCHES if name not in REFUSED),
         *(case("sites", variant.name) for variant in VARIANTS),
     }
-    assert {name for name in cases() if not name.startswith(("real/", "released/"))} == wanted
+    assert {name for name in cases() if not name.startswith(("own-tests/", "real/", "released/"))} == wanted
+    planted = {defect for name in cases() if name.startswith("own-tests/") for defect in Path(name).name.split(".")}
+    planted |= {defect for defect, _ in CATCHES.values()}
+    assert DEFECTS.keys() - planted == {"undo-store-read-only"}, "the test of that one makes no run"
     assert expected().keys() == cases().keys()
 
 
