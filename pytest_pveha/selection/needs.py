@@ -8,7 +8,7 @@ import pytest
 
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.rooms import third_room
-from pytest_pveha.selection.targets import corosync_links, feeds, names_switches, only_ring_switch, switches
+from pytest_pveha.selection.targets import ROLE, corosync_links, feeds, names_switches, only_ring_switch, switches
 
 WORDS = (
     "backup", "ceph", "even", "feeds", "guests", "links", "live_restore", "losses", "mains", "manual_failover", "nodes",
@@ -22,7 +22,7 @@ def not_applicable(item: pytest.Item, inventory: InventoryFile) -> str | None:
     """Return why the test does not apply to the inventory's site; None if it does.
 
     Raises:
-        pytest.UsageError: a marker ``needs`` has an unknown argument.
+        pytest.UsageError: a marker ``needs`` or ``roles`` has an unknown argument.
     """
     _refuse_unknown(item)
     if not inventory.model.cluster.proxmox and not any(
@@ -38,6 +38,12 @@ def not_applicable(item: pytest.Item, inventory: InventoryFile) -> str | None:
 
 
 def _refuse_unknown(item: pytest.Item) -> None:
+    for role in (role for marker in item.iter_markers("roles") for role in marker.args):
+        if not ROLE.fullmatch(str(role)):
+            raise pytest.UsageError(
+                f"{item.nodeid}: the mark roles has no {role!r}; it knows other, crm-master, each, fullest, other-room "
+                "and room-with-master"
+            )
     for marker in item.iter_markers("needs"):
         if marker.args:
             raise pytest.UsageError(

@@ -5,6 +5,7 @@ The ids of tests contain these names. Nothing here asks the site.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Sequence
 
 from pytest_pveha.inventory import InventoryFile
@@ -15,6 +16,8 @@ ROLES = ("other", "crm-master")
 The master comes last: after its loss another node is master, and would be hit a second time under that role.
 """
 ROOM_ROLES = ("other-room", "room-with-master")
+ROLE = re.compile(r"each|fullest|other(?:-\d+|-room)?|others(?:-\d+)?|crm-master(?:\+\d+)?|room(?:-with-master)?")
+"""What the marker ``roles`` may name: a role, or the ids of several."""
 
 PARAMETRISED = ("victim", "minority", "room", "node", "guest", "link", "feed", "switch", "served")
 """The fixtures that name a target, in the order in which an id lists them."""

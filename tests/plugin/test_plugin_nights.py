@@ -33,3 +33,11 @@ def test_an_unknown_need_is_refused(bench: Bench, words: str, told: str) -> None
     result = bench.armed("--collect-only")
     assert result.code == pytest.ExitCode.USAGE_ERROR, result.text
     assert told in result.text
+
+
+def test_an_unknown_role_is_refused(bench: Bench) -> None:
+    """Otherwise the test would have no target, and would never run."""
+    bench.suite('@pytest.mark.roles("ohter")\ndef test_it(minority, run):\n    pass\n')
+    result = bench.armed("--collect-only")
+    assert result.code == pytest.ExitCode.USAGE_ERROR, result.text
+    assert "has no 'ohter'" in result.text
