@@ -35,7 +35,7 @@ from pytest_pveha.record.rules import RULES
 
 @rule("had an open door", since=RULES, watchers=("door",))
 def open_doors(test):
-    for seen in test.told("door/"):
+    for seen in test.told("door/pve1"):
         if seen.new == "open":
             yield Breach("pve1", 1, "anybody can pull its cables")
 """,
@@ -55,12 +55,13 @@ def _light(scene):
 def test_new_files_take_part_in_every_destructive_test(bench: Bench) -> None:
     """No existing file of the product is edited, and the test names none of them."""
     copy = bench.root / "product"
-    shutil.copytree(ROOT / "pytest_pveha", copy / "pytest_pveha")
+    for folder in ("pytest_pveha", "suites"):
+        shutil.copytree(ROOT / folder, copy / folder)
     for name, text in FILES.items():
         (copy / "pytest_pveha" / name).write_text(text)
     bench.env["PYTHONPATH"] = bench.env["PYTHONPATH"].replace(str(ROOT), str(copy))
     bench.env.update(COLD)
-    ran = bench.pytest("--inventory", "sim.yml", "-k", "test_killed", str(ROOT / "suites" / "guests"))
+    ran = bench.pytest("--inventory", "sim.yml", "-k", "test_killed", str(copy / "suites" / "guests"))
     claims = ran.test("test_killed")["claims"]
     rejected = {(claim["measure"], claim["subject"]) for claim in claims if claim["verdict"] == "rejected"}
     assert rejected == {("open_doors", "pve1"), ("harm_found_by_audits", "cluster")}
