@@ -64,7 +64,7 @@ def hazards(settings: Mapping[str, str]) -> list[str]:
 
 
 def foreign_volumes(settings: Mapping[str, str], sid: str) -> dict[str, str]:
-    """Return key and volume of each of that guest's drives whose volume isn't named after it."""
+    """Return the guest's drives that use a volume of another guest, as key → volume."""
     return {
         key: volume
         for key, (volume, _) in _drives(settings).items()

@@ -97,7 +97,7 @@ def test_a_site_that_stays_in_use_is_reported(workspace: Shell) -> None:
 
 @pytest.mark.slow
 def test_the_run_stays_within_the_approved_plan(workspace: Shell) -> None:
-    """The step fails if that plan lacks a test, or is of another inventory."""
+    """The step fails if the approved plan lacks a test, or was made for another inventory."""
     step(workspace, "plan").communicate()
     plan = json.loads((workspace.place / "plan.json").read_bytes())
     for approved, code in (({}, 0), ({"tests": []}, 1), ({"inventory_sha256": "0" * 64}, 1)):

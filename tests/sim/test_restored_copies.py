@@ -1,4 +1,4 @@
-"""Restores on a simulated cluster, without a network between: what the copy gets, and what its undo may delete."""
+"""Restores on an in-process simulated cluster: which volumes the copy gets, and which its undo may delete."""
 
 from __future__ import annotations
 
@@ -224,7 +224,7 @@ def test_drives_that_a_restore_handles_are_no_reason_to_refuse() -> None:
 
 
 def test_a_copy_with_a_volume_of_the_original_is_not_started() -> None:
-    """However it came by it. Its undo frees the disk that was restored instead, and not the original's."""
+    """The undo then frees only the restored disk, and the original keeps its own."""
     lab = Lab()
     fault, theirs = lab.plan(), lab.plant("shared", number=101)
     lab.world.pbs.snapshots[0].config["scsi0"] = f"{theirs},product=Virtual disk"
