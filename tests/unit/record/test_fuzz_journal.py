@@ -63,10 +63,10 @@ def test_a_changed_journal_is_never_accepted(run: Path, examples: int) -> None:
 
 
 @pytest.mark.parametrize(
-    "step", [pytest.param(293, id="quick"), pytest.param(13, id="thorough", marks=pytest.mark.proof)]
+    "step", [pytest.param(97, id="quick"), pytest.param(13, id="thorough", marks=pytest.mark.proof)]
 )
 def test_every_bit_counts(run: Path, step: int) -> None:
-    """Each bit of the file, turned over, is noticed; ``make test`` turns over one in 293, ``make proof`` one in 13."""
+    """Each bit of the file, turned over, is noticed; ``make test`` turns over one in 97, ``make proof`` one in 13."""
     truth = bytearray(content())
     for place in range(0, len(truth) * 8, step):
         changed = bytearray(truth)
