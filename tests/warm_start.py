@@ -236,7 +236,7 @@ def _become(order: Mapping[str, Any]) -> None:
     if order["module"] != "pytest_pveha":
         sys.modules.pop(order["module"], None)
     if seconds := os.environ.pop(_SHOWS_STACKS, ""):
-        faulthandler.dump_traceback_later(float(seconds))
+        faulthandler.dump_traceback_later(float(seconds), file=os.dup(2))  # pytest captures descriptor 2
     try:
         runpy.run_module(order["module"], run_name="__main__", alter_sys=True)
     except SystemExit as ended:

@@ -222,3 +222,12 @@ def test_silence_needs_no_privilege() -> None:
     path = os.pathsep.join(entry for entry in sys.path if entry)
     done = subprocess.run(child, env={**os.environ, "PYTHONPATH": path}, capture_output=True, text=True, check=False)
     assert (done.returncode, done.stdout) == (0, "silenced\n"), done.stderr
+
+
+def test_no_tcp_port_gets_the_number_of_a_udp_port() -> None:
+    """The site knows its ports by number, so one of two with the same number would stay open on a dead node."""
+    udp = UdpPort()
+    with pytest.raises(OSError, match="in use"):
+        TcpPort(port=udp.port)
+    udp.close()
+    TcpPort(port=udp.port).close()

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import contextlib
 import ctypes
+import errno
 import socket
 import struct
 import threading
@@ -233,7 +234,11 @@ class TcpPort:
     def _bound(self, port: int) -> socket.socket:
         sock = socket.socket(socket.AF_INET, socket.SOCK_STREAM | socket.SOCK_CLOEXEC)
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        sock.bind((self.host, port))
+        try:
+            sock.bind((self.host, port))
+        except OSError:
+            sock.close()
+            raise
         return sock
 
     def _listen(self, *, muted: bool = False) -> socket.socket:
@@ -285,12 +290,14 @@ class TcpPort:
 
 
 class UdpPort:
-    """One UDP port of a simulated machine: heard, or silent."""
+    """One UDP port of a simulated machine: heard, or silent.
 
-    def __init__(self, host: str = "127.0.0.1", *, port: int = 0) -> None:
+    The site and its clients know a port by its number alone, so this one also holds the TCP port with its number.
+    """
+
+    def __init__(self, host: str = "127.0.0.1") -> None:
         self.host = host
-        self.sock = socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC)
-        self.sock.bind((host, port))
+        self.sock, self._reserve = _udp_and_tcp(host)
         self.port: int = self.sock.getsockname()[1]
         self.state = State.OPEN
 
@@ -325,3 +332,21 @@ class UdpPort:
             with contextlib.suppress(OSError):
                 self.sock.shutdown(socket.SHUT_RDWR)
             self.sock.close()
+            self._reserve.close()
+
+
+def _udp_and_tcp(host: str) -> tuple[socket.socket, socket.socket]:
+    """Return a UDP and a TCP socket that are bound to the same free number."""
+    while True:
+        with contextlib.ExitStack() as opened:
+            udp = opened.enter_context(socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC))
+            tcp = opened.enter_context(socket.socket(socket.AF_INET, socket.SOCK_STREAM | socket.SOCK_CLOEXEC))
+            udp.bind((host, 0))
+            try:
+                tcp.bind(udp.getsockname())
+            except OSError as error:
+                if error.errno != errno.EADDRINUSE:
+                    raise
+            else:
+                opened.pop_all()
+                return udp, tcp
