@@ -76,7 +76,7 @@ def _happen(kind: Event, play: Callable[..., Any], request: pytest.FixtureReques
                 now.error = error
             now.error = finish(run, now.error)
             ending = Ending.of(now.error)
-            run.end(now.id, ending.outcome, ending.error, ending.reason)
+            run.end(now.id, ending.outcome, ending.error, ending.reason, ending.findings)
     if isinstance(now.error, KeyboardInterrupt):
         raise now.error
     return now.result

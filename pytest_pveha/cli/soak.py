@@ -152,7 +152,7 @@ def summed(played: Sequence[Played]) -> dict[str, Any]:
 
 def summary_lines(total: dict[str, Any]) -> list[str]:
     """Return the summary as lines: tests that weren't always accepted, each with the first run that shows it."""
-    from pytest_pveha.report.words import length
+    from pytest_pveha.terms.durations import length
 
     runs = Counter(run["verdict"] or f"exit code {run['code']}" for run in total["runs"])
     many = len(total["runs"])

@@ -12,8 +12,8 @@ from pytest_pveha.history.samples import Sample, samples
 from pytest_pveha.history.software import software_of
 from pytest_pveha.judge.coverage import Cell, Proof, proofs
 from pytest_pveha.judge.records import Facts, dicts, gather, integer, mapping, text
-from pytest_pveha.judge.verdict import GATE, UNCOUNTED
 from pytest_pveha.record.journal import Line
+from pytest_pveha.terms.verdicts import GATE, UNCOUNTED
 
 _STEP = re.compile(r"(?:-|(?<=\[))step-\d+(?=\]$)")
 _LOOKS_ONLY = re.compile(r"(^|/)suites/readiness/")

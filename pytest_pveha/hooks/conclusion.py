@@ -13,8 +13,9 @@ from pytest_pveha.judge.verdict import Verdict
 from pytest_pveha.planning.preview import Estimate
 from pytest_pveha.record.journal import read
 from pytest_pveha.report.terminal import by_hand, detail_lines, summary_lines
-from pytest_pveha.report.words import clean, length
+from pytest_pveha.report.words import clean
 from pytest_pveha.run.run import Run
+from pytest_pveha.terms.durations import length
 
 FAILED = 1
 """Exit code: a test that has no verdict failed, or the consent does not cover a plan."""

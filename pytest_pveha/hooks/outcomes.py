@@ -171,7 +171,7 @@ class Outcomes:
     def _close(self, run: Run, test: SuiteTest, error: BaseException | None) -> None:
         """Write into the journal how the test ended."""
         ending = Ending.of(error, self._interruptions.stop)
-        run.end(test.id, ending.outcome, ending.error, ending.reason)
+        run.end(test.id, ending.outcome, ending.error, ending.reason, ending.findings)
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_runtest_makereport(

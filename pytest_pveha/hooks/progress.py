@@ -17,9 +17,9 @@ from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.errors import printable
 from pytest_pveha.hooks.closed_output import Outlet
 from pytest_pveha.record.journal import Line
-from pytest_pveha.report.figures import readable
 from pytest_pveha.report.junit import PROPERTY
-from pytest_pveha.report.words import length, short
+from pytest_pveha.report.words import short
+from pytest_pveha.terms.durations import length
 
 REPEAT: Final = 60.0
 """With ``-v``: seconds of the site's time after which an unchanged line is printed again."""
@@ -218,7 +218,7 @@ class Progress:
         """Make room for what pytest prints, and print the verdict of a test of ours that was not accepted."""
         self.clear()
         if self._is_ours(report.nodeid) and report.failed and _judged(report):
-            self.line(f"  {short(readable(report.longreprtext), 300)}", red=True)
+            self.line(f"  {short(report.longreprtext, 300)}", red=True)
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_report_teststatus(self, report: pytest.TestReport) -> tuple[str, str, str] | None:

@@ -7,6 +7,7 @@ from functools import cached_property
 from itertools import pairwise
 from math import ceil
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -15,9 +16,7 @@ from pytest_pveha.history import History, history, plain
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.unsafe_plugins import ONE_BY_ONE
 from pytest_pveha.inventory import InventoryFile, parse_duration
-from pytest_pveha.judge.requirements import COVERED
 from pytest_pveha.planning.preview import only_plans, seconds_of, to_prove, unconsented
-from pytest_pveha.report.words import ONLY_LOOKS, TOO_LONG, length
 from pytest_pveha.run.folder import reports
 from pytest_pveha.run.run_plan import Plan
 from pytest_pveha.selection import covering
@@ -27,6 +26,8 @@ from pytest_pveha.selection.suite_files import every_test, installed_id
 from pytest_pveha.selection.suite_test import SuiteTest, suite_test, uses_our
 from pytest_pveha.selection.targets import PARAMETRISED, ROLES, left_out, targets
 from pytest_pveha.selection.waivers import refusal, without_test
+from pytest_pveha.terms import left_out as why
+from pytest_pveha.terms.finding import Finding
 
 SCOPES = ("one-per-role", "covering", "one-per-room", "all")
 """From the smallest to the largest."""
@@ -60,12 +61,12 @@ class SelectedTests:
         """Whether a file of tests could not be collected."""
         self._not_drawn: dict[str, str] = {}
         self._deselected: list[SuiteTest] = []
-        self._not_applicable: list[dict[str, str]] = []
-        self._waived: list[dict[str, str]] = []
-        self._unprovable: list[dict[str, str]] = []
-        self._uncollected: list[dict[str, str]] = []
-        self._covered: list[dict[str, str]] = []
-        self._later: list[dict[str, str]] = []
+        self._not_applicable: list[dict[str, Any]] = []
+        self._waived: list[dict[str, Any]] = []
+        self._unprovable: list[dict[str, Any]] = []
+        self._uncollected: list[dict[str, Any]] = []
+        self._covered: list[dict[str, Any]] = []
+        self._later: list[dict[str, Any]] = []
         self._every_target = False
         """Whether tests get the targets of the widest scope."""
 
@@ -106,8 +107,8 @@ class SelectedTests:
         """Note each file whose tests are unknown. If it failed, the run fails even if all other tests are accepted."""
         self.not_all_collected = self.not_all_collected or report.failed
         if not report.passed:
-            reason = "it could not be collected" if report.failed else "it was skipped as a whole"
-            self._uncollected.append({"id": report.nodeid, "title": report.nodeid, "reason": reason})
+            reason = why.NOT_COLLECTED() if report.failed else why.FILE_SKIPPED()
+            self._uncollected.append(why.row(report.nodeid, report.nodeid, reason))
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_collection_modifyitems(
@@ -134,7 +135,7 @@ class SelectedTests:
         for item in items:
             test_of_item = suite_test(item)
             if test_of_item is not None and test_of_item.not_applicable is not None:
-                self._not_applicable.append(test_of_item.row(test_of_item.not_applicable))
+                self._not_applicable.append(test_of_item.row(why.NOT_APPLICABLE(why=test_of_item.not_applicable)))
             elif test_of_item is not None and test_of_item.waived is not None:
                 self._waived.append(test_of_item.row(test_of_item.waived))
             else:
@@ -150,7 +151,7 @@ class SelectedTests:
     def _leave_out_unprovable(self, items: list[pytest.Item]) -> None:
         """Remove the selected tests that the site can't pass for want of redundancy."""
         tests = [test for test in suite_tests(items) if test.unprovable is not None]
-        self._unprovable += [test.row(test.unprovable) for test in tests]
+        self._unprovable += [test.row(why.UNPROVABLE(why=test.unprovable)) for test in tests]
         removed = {test.item for test in tests}
         items[:] = [item for item in items if item not in removed]
 
@@ -159,7 +160,7 @@ class SelectedTests:
         if self.scope != "covering" or self._inventory is None:
             return
         tests = covering.surplus(suite_tests(items), len(self._inventory.model.nodes))
-        self._covered = [test.row(COVERED) for test in tests]
+        self._covered = [test.row(why.COVERED()) for test in tests]
         removed = {test.item for test in tests}
         items[:] = [item for item in items if item not in removed]
 
@@ -172,7 +173,7 @@ class SelectedTests:
             fitting = self._fitting(tests, within)
             first, *later = nights(fitting, self._history.tried, self._seconds, _time(within)) or [[]]
             for number, night in enumerate(later, start=2):
-                self._later += [test.row(f"{TOO_LONG}{within}; planned for run {number}") for test in night]
+                self._later += [test.row(why.LATER(within=within, number=number)) for test in night]
         else:
             first = in_order(tests, {} if only_listed else self._history.accepted)
         ordered = iter(first)
@@ -184,7 +185,7 @@ class SelectedTests:
         limit = _time(within)
         too_long = {test: seconds for test in tests if (seconds := self._seconds(test)) > limit}
         for test, seconds in too_long.items():
-            self._later.append(test.row(f"it takes about {length(seconds)}, and --pveha-within allows {within}"))
+            self._later.append(test.row(why.TOO_LONG(takes=seconds, within=within)))
         if too_long:
             self._progress.line(
                 f"tests that take longer than {within} are left out of every run: {len(too_long)}; "
@@ -277,7 +278,7 @@ class SelectedTests:
         not_selected = [test.row(self._why_omitted(test)) for test in missed] + self._uncollected + self._later
         if SCOPES.index(self.scope) < SCOPES.index(self._default_scope):
             not_selected += [
-                {"id": f"scope: {target}", "title": target, "reason": f"scope {self.scope}"}
+                why.row(f"scope: {target}", target, why.OUTSIDE_SCOPE(scope=self.scope))
                 for target in left_out(self._inventory, self.scope)
             ]
         listed |= {row["id"] for row in not_selected}
@@ -291,7 +292,7 @@ class SelectedTests:
             waived=self._waived,
             unprovable=self._unprovable,
             not_asked=[
-                *(test.row(ONLY_LOOKS) for test in omitted if test.id not in listed),
+                *(test.row(why.ONLY_LOOKS()) for test in omitted if test.id not in listed),
                 *self._covered,
             ],
             wanted=to_prove([test for test in known if test.not_applicable is None], self._inventory),
@@ -324,7 +325,5 @@ class SelectedTests:
             if files[place] not in unreadable:
                 raise pytest.UsageError(str(refusal(inventory, place, known)))
 
-    def _why_omitted(self, test: SuiteTest) -> str:
-        if test.id in self._not_drawn:
-            return f"not drawn: {self._not_drawn[test.id]}"
-        return "not drawn" if self.campaign is not None else "left out on the command line"
+    def _why_omitted(self, test: SuiteTest) -> Finding:
+        return why.DESELECTED() if self.campaign is None else why.NOT_DRAWN("", self._not_drawn.get(test.id, ""))

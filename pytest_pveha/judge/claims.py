@@ -3,13 +3,26 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
-from typing import Any
+from dataclasses import dataclass, replace
+from typing import Any, Final
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.measured import Comparison, Measured, compare
 from pytest_pveha.judge.records import TestFacts, mapping, real, text
 from pytest_pveha.judge.registry import MEASURES, UNWATCHED
+from pytest_pveha.terms import figures
+from pytest_pveha.terms.finding import Code, Finding, define, literal
+
+EVERYBODY: Final = "cluster"
+"""The subject of a claim or rule that is about no single guest or node."""
+
+NOT_WATCHED: Final = define(
+    "not-watched",
+    "{why}",
+    "Describe in the inventory what this needs, if you want it measured",
+    "unknown",
+    verdict="not proven",
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,7 +36,10 @@ class ClaimVerdict:
     op: str
     objective: float | None
     verdict: Comparison
-    reason: str
+    findings: tuple[Finding, ...] = ()
+    """Why it isn't accepted."""
+    statement: str = ""
+    """The value and its objective in words, if it is accepted."""
 
     def to_json(self) -> dict[str, Any]:
         """Return the claim's object in verdict.json."""
@@ -45,38 +61,41 @@ class ClaimVerdict:
 def evaluate(test: TestFacts, claim: Mapping[str, Any]) -> ClaimVerdict:
     """Judge the claim. What can't be measured is inconclusive, with the reason. Never raises."""
     measure, subject = text(claim.get("measure")), text(claim.get("subject"))
-    op, objective = text(claim.get("op")), real(claim.get("objective"))
-    named = f"{measure or 'a claim'} of {subject}" if subject else measure or "a claim"
-    params = mapping(claim.get("params"))
-    measured: Measured | None = None
+    op, objective, params = text(claim.get("op")), real(claim.get("objective")), mapping(claim.get("params"))
+    unmeasured = ClaimVerdict(measure, subject, None, text(claim.get("unit")), op, objective, "not proven")
     if nobody := text(params.get(UNWATCHED)):
-        return ClaimVerdict(measure, subject, None, text(claim.get("unit")), op, objective, "not proven", nobody)
+        return replace(unmeasured, findings=(NOT_WATCHED(subject, measure=measure, why=nobody),))
+    definition = MEASURES.get(measure)
+    code = Code(measure, "", "") if definition is None else definition.code(measure, op)
+    title = (definition and definition.title) or measure.replace("_", " ") or "a claim"
+    named = title if subject in ("", EVERYBODY) else f"{title} of {subject}"
+    if op == "none" and objective is None:
+        unmeasured = replace(unmeasured, objective=0)
     try:
-        if measure not in MEASURES:
+        if definition is None:
             raise Inconclusive(f"this version does not know the measure {measure!r}")
-        definition = MEASURES[measure]
         measured = definition.judge(test, subject, params)
     except Inconclusive as error:
-        verdict: Comparison = "inconclusive"
-        reason = f"{named} could not be measured: {error}"
-    else:
-        verdict, against = compare(measured, op, objective)
-        reason = f"{named} is {measured}, {against}"
-        if definition.remark:
-            reason += f" ({definition.remark(test, params)})"
-        meaning = definition.below if op == "at_least" else definition.above
-        if verdict == "rejected" and meaning:
-            reason += f": {meaning.format_map({'policy': '?', **params})}"
-        if measured.about:
-            missed = definition.details_suffice and verdict != "accepted"
-            reason = measured.about if missed else f"{reason} ({measured.about})"
-    return ClaimVerdict(
-        measure=measure,
-        subject=subject,
-        measured=measured,
-        unit=text(claim.get("unit")) if measured is None else measured.unit,
-        op=op,
-        objective=0 if op == "none" and objective is None else objective,
-        verdict=verdict,
-        reason=reason,
-    )
+        unknown = code.unknown(f"{named} could not be measured", subject, str(error), measure=measure)
+        return replace(unmeasured, verdict="inconclusive", findings=(unknown,))
+    judged = replace(unmeasured, measured=measured, unit=measured.unit, verdict=compare(measured, op, objective))
+    details = "; ".join(filter(None, [definition.remark and definition.remark(test, params), measured.about]))
+    if judged.verdict == "accepted":
+        statement = f"{named} is {figures.statement(judged.to_json())}"
+        return replace(judged, statement=f"{statement} ({details})" if details else statement)
+    return replace(judged, findings=measured.findings or (_missed(judged, code, named, params, details),))
+
+
+def _missed(claim: ClaimVerdict, code: Code, named: str, params: Mapping[str, Any], details: str) -> Finding:
+    """Return the finding of a measured value that isn't accepted."""
+    row = claim.to_json()
+    fields = {**params, **{key: value for key, value in row.items() if key not in ("subject", "verdict")}}
+    if claim.verdict != "rejected":  # its middle may look as if it met the objective, or missed it
+        headline = f"we can't tell whether the {named} meets its objective"
+        statement = f"it is {figures.statement({**row, 'value': None})}"
+        return code.unknown(headline, claim.subject, f"{statement} ({details})" if details else statement, **fields)
+    shown = {"value": figures.bounded(row), "objective": figures.objective(row)}
+    if "{subject}" not in code.headline and "{value}" not in code.headline:
+        meaning = code.headline and f": {code.headline}"
+        code = replace(code, headline=literal(f"{named} is {figures.statement(row)}") + meaning)
+    return code.shown_as(shown, claim.subject, details, fields)

@@ -12,6 +12,7 @@ from datetime import datetime
 from typing import Any, Final, Protocol
 
 from pytest_pveha.judge.records import Facts, FaultRecord, TestFacts, dicts, mapping, strings, text
+from pytest_pveha.terms.verdicts import WORST_FIRST
 
 ROLES: Final = ("crm-master", "other")
 """The roles that change what a fault does; any other is nobody's in particular."""
@@ -96,7 +97,7 @@ class CoveringTest(Protocol):
     def verdict(self) -> str: ...
 
 
-def coverage(tests: Sequence[CoveringTest], facts: Facts, worst_first: Sequence[str]) -> Coverage:
+def coverage(tests: Sequence[CoveringTest], facts: Facts) -> Coverage:
     """Return the map as it is after this run."""
     data = {} if facts.history is None else facts.history
     earlier = mapping(data.get("earlier"))
@@ -110,9 +111,9 @@ def coverage(tests: Sequence[CoveringTest], facts: Facts, worst_first: Sequence[
             key=lambda candidate: candidate.at,
             default=None,
         )
-        here = [test.verdict for of, test in tried if _fits(of, cell) and test.verdict in worst_first]
+        here = [test.verdict for of, test in tried if _fits(of, cell) and test.verdict in WORST_FIRST]
         age = None if proof is None else _age(proof.at, at)
-        squares.append(Square(cell, proof, age, min(here, key=worst_first.index, default=None)))
+        squares.append(Square(cell, proof, age, min(here, key=WORST_FIRST.index, default=None)))
     rows = dicts(earlier.get("uncounted"))
     return Coverage(tuple(squares), tuple((text(row.get("run")), text(row.get("reason"))) for row in rows))
 

@@ -8,6 +8,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal
 
+from pytest_pveha.terms.finding import Finding
+
 Comparison = Literal["accepted", "rejected", "inconclusive", "not proven"]
 
 
@@ -25,6 +27,8 @@ class Measured:
     censored: bool = False
     about: str = ""
     """Details for the reason, such as whose value it is if it is the worst of many."""
+    findings: tuple[Finding, ...] = ()
+    """What it counts, if that has findings of its own. A claim that isn't accepted reports them instead of its own."""
 
     def __str__(self) -> str:
         sign = f" {self.unit}" if self.unit != "count" else ""
@@ -59,22 +63,17 @@ def counted(least: int, most: int | None) -> Measured:
     return Measured(least if least == most else None, least, most, "count")
 
 
-def compare(measured: Measured, op: str, objective: float | None) -> tuple[Comparison, str]:
-    """Compare the value with its objective, and return the objective in words too.
+def compare(measured: Measured, op: str, objective: float | None) -> Comparison:
+    """Compare the value with its objective.
 
     If the whole interval meets the objective, the value is accepted. If the whole interval misses it, the value is
-    rejected. Otherwise it is inconclusive.
+    rejected. Otherwise it is inconclusive, as without an objective or with a comparison that this version doesn't know.
     """
     if op == "none":
-        return _at_most(measured, 0), "objective none"
-    if objective is None:
-        return "inconclusive", "there is no objective to compare it with"
-    sign = "" if measured.unit == "count" else f" {measured.unit}"
-    if op == "at_most":
-        return _at_most(measured, objective), f"objective at most {number(objective)}{sign}"
-    if op == "at_least":
-        return _at_least(measured, objective), f"objective at least {number(objective)}{sign}"
-    return "inconclusive", f"this version does not know the comparison {op!r}"
+        return _at_most(measured, 0)
+    if objective is None or op not in ("at_most", "at_least"):
+        return "inconclusive"
+    return _at_most(measured, objective) if op == "at_most" else _at_least(measured, objective)
 
 
 def _at_most(measured: Measured, objective: float) -> Comparison:

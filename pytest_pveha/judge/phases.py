@@ -7,9 +7,11 @@ from dataclasses import dataclass
 from typing import Final
 
 from pytest_pveha.errors import Inconclusive
+from pytest_pveha.judge import old_lines
 from pytest_pveha.judge.incident import begin_of, effect_of
 from pytest_pveha.judge.measures.durations import recovery
-from pytest_pveha.judge.records import FaultRecord, Seen, TestFacts, integer, strings, text
+from pytest_pveha.judge.records import FaultRecord, Seen, TestFacts, integer, strings
+from pytest_pveha.terms.expectations import WHOLE_QUORUM
 
 NAMES: Final = (
     "fault", "membership lost", "node unknown", "fence", "acknowledged", "recovery", "start", "running", "agent",
@@ -232,6 +234,6 @@ def _quorum_whole(test: TestFacts, begin: int) -> _Moment | None:
         low, high = integer(row.get("low")), integer(row.get("high"))
         if low is None or high is None or low > high or high < begin or row.get("outcome") != "met":
             continue
-        if "quorum is whole" in text(row.get("condition")):
+        if row["code"] == WHOLE_QUORUM if "code" in row else old_lines.is_whole_quorum(row):
             return _Moment(low, high, "every node's view")
     return None

@@ -9,6 +9,7 @@ from typing import Any, Final, ParamSpec, Protocol
 
 from pytest_pveha.judge.measured import Measured
 from pytest_pveha.judge.records import TestFacts
+from pytest_pveha.terms.finding import CODES, Code, Level
 
 P = ParamSpec("P")
 
@@ -68,25 +69,32 @@ class Definition:
     """Returns the value for one subject, by the claim's parameters. Raises Inconclusive if the journal lacks it."""
     unit: str
     above: str = ""
-    """What a value above its objective means for the site. May name parameters of the claim: ``{policy}``."""
+    """The headline of a value above its objective; see ``Code``. It may name ``{subject}``, ``{value}``,
+    ``{objective}`` and the claim's parameters. One that names none of the first two follows the figures."""
     below: str = ""
-    """What a value below its objective means, where that is a least one."""
+    """The headline of a value below its objective, where that is a least one."""
     title: str = ""
     """The measure's name in reports, where the function's name doesn't say it."""
     remark: Callable[[TestFacts, Mapping[str, Any]], str] | None = None
     """Returns a remark for the reason, such as the kind of watchdog."""
-    details_suffice: bool = False
-    """Whether a value's details are whole sentences, and so the reason if the objective is missed."""
     without_proxmox: bool = False
     """Whether it can be measured without Proxmox VE, from nodes, corosync, BMCs, processes and probes."""
     remedy: str = ""
     """What to do first if the objective is missed: a sentence for reports, without its full stop."""
+    level: Level = "fail"
+    """Whether a missed objective fails the test, or is a warning."""
+
+    def code(self, name: str, op: str = "") -> Code:
+        """Return the code of a missed objective with that comparison. It has the measure's name."""
+        headline = (self.below if op == "at_least" else self.above) or self.above or self.below
+        return Code(name, headline, self.remedy, self.level)
 
     def __call__(self, claimed: Callable[P, Measure]) -> Callable[P, Measure]:
         name = claimed.__name__
         if name in MEASURES:
             raise ValueError(f"two measures have the name {name}")
         MEASURES[name], MODULES[name] = self, claimed.__module__
+        CODES.append(self.code(name))
 
         @wraps(claimed)
         def named(*args: P.args, **kwargs: P.kwargs) -> Measure:

@@ -12,16 +12,17 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Final, Protocol
 
+from pytest_pveha.judge import recorded
 from pytest_pveha.judge.coverage import earlier_proofs
-from pytest_pveha.judge.records import Facts, TestFacts, dicts, integer, mapping, strings, text
+from pytest_pveha.judge.records import Facts, TestFacts, integer, mapping, strings
 from pytest_pveha.judge.rules import SINCE
 from pytest_pveha.record.rules import UNNUMBERED
+from pytest_pveha.terms import verdicts
+from pytest_pveha.terms.finding import Finding, some
+from pytest_pveha.terms.left_out import COVERED
 
 NOT_PROVEN: Final = "not proven"
 NOT_APPLICABLE: Final = "not applicable"
-
-COVERED: Final = "other tests take the power from the other nodes (scope covering)"
-"""The reason for a power loss that the scope ``covering`` leaves out. No requirement needs such a test."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -187,6 +188,8 @@ class Answered:
     reason: str
     tests: tuple[tuple[str, str], ...] = ()
     """Each of its tests that was in the run, with its verdict."""
+    left_out: tuple[str, ...] = ()
+    """The codes of the reasons why others of its tests weren't."""
 
     def to_json(self) -> dict[str, Any]:
         """Return the object in verdict.json."""
@@ -196,21 +199,20 @@ class Answered:
             "verdict": self.verdict,
             "reason": self.reason,
             "tests": [{"id": name, "verdict": verdict} for name, verdict in self.tests],
+            "left_out": list(self.left_out),
         }
 
 
-def answers(
-    tests: Sequence[Judged], facts: Facts, worst_first: Sequence[str], table: Sequence[Requirement] = REQUIREMENTS
-) -> tuple[Answered, ...]:
+def answers(tests: Sequence[Judged], facts: Facts, table: Sequence[Requirement] = REQUIREMENTS) -> tuple[Answered, ...]:
     """Return the verdict on every requirement of the table, by these tests alone."""
     opened = {} if facts.open is None else facts.open.data
     left_out = {
-        text(row.get("id")): text(row.get("reason"))
+        name: why
         for key in ("not_asked", "not_selected")
-        for row in dicts(opened.get(key))
-        if row.get("reason") != COVERED
+        for name, _, why in recorded.left_out(opened, key)
+        if why.code != COVERED.name
     }
-    return tuple(_answer(requirement, tests, facts, left_out, worst_first) for requirement in table)
+    return tuple(_answer(requirement, tests, facts, left_out) for requirement in table)
 
 
 @lru_cache(maxsize=1 << 16)
@@ -225,8 +227,7 @@ def _answer(
     requirement: Requirement,
     tests: Sequence[Judged],
     facts: Facts,
-    left_out: Mapping[str, str],
-    worst_first: Sequence[str],
+    left_out: Mapping[str, Finding],
 ) -> Answered:
     judged = {test.id: test for path in requirement.tests for test in tests if is_named(path, test.id)}
     rows = tuple((test.id, test.verdict) for test in judged.values())
@@ -240,10 +241,12 @@ def _answer(
         *((NOT_PROVEN, why) for why in _without_result(requirement, judged, tests, facts)),
     ]
     if findings:
-        worst = min((verdict for verdict, _ in findings), key=worst_first.index)
-        reasons = list(dict.fromkeys(reason for verdict, reason in findings if verdict == worst))
-        more = f"; and {len(reasons) - 3} more" if len(reasons) > 3 else ""
-        return Answered(requirement.id, requirement.question, worst, "; ".join(reasons[:3]) + more, rows)
+        worst = verdicts.worst(verdict for verdict, _ in findings)
+        reason = some([reason for verdict, reason in findings if verdict == worst])
+        lacking = [
+            why.code for name, why in left_out.items() if any(is_named(path, name) for path in requirement.tests)
+        ]
+        return Answered(requirement.id, requirement.question, worst, reason, rows, tuple(sorted(set(lacking))))
     accepted = sum(test.verdict == "accepted" for test in judged.values())
     return Answered(
         requirement.id,
@@ -263,13 +266,13 @@ def _absent(requirement: Requirement, rows: Sequence[tuple[str, str]]) -> list[s
     return [path for path in requirement.tests if not any(is_named(path, name) for name, _ in rows)]
 
 
-def _why_absent(path: str, left_out: Mapping[str, str]) -> str:
-    why = next((why for name, why in left_out.items() if is_named(path, name)), "")
+def _why_absent(path: str, left_out: Mapping[str, Finding]) -> str:
+    why = next((why.text for name, why in left_out.items() if is_named(path, name)), "")
     return f"{path} was not part of this run{f': {why}' if why else ''}"
 
 
 def _missed(
-    requirement: Requirement, left_out: Mapping[str, str], ran: Mapping[str, Judged]
+    requirement: Requirement, left_out: Mapping[str, Finding], ran: Mapping[str, Judged]
 ) -> Iterator[tuple[str, str]]:
     """Yield tests that were left out of the run though others of the same path ran, and why.
 
@@ -281,7 +284,7 @@ def _missed(
         if name in ran or not any(is_named(path, test) for path in named for test in ran):
             continue
         if name.partition("[")[0] not in began or not set(named) <= set(requirement.of_each):
-            yield name, why or "left out"
+            yield name, why.text
 
 
 def _without_result(

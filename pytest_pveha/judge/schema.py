@@ -6,7 +6,9 @@ from itertools import combinations
 from typing import Any
 
 from pytest_pveha.judge.phases import NAMES
-from pytest_pveha.judge.verdict import SCHEMA, UNCOUNTED, WORST_FIRST
+from pytest_pveha.judge.verdict import SCHEMA
+from pytest_pveha.terms.finding import LEVELS
+from pytest_pveha.terms.verdicts import UNCOUNTED, WORST_FIRST
 
 _TEXT: dict[str, Any] = {"type": "string"}
 _TEXTS: dict[str, Any] = {"type": "array", "items": _TEXT}
@@ -40,7 +42,10 @@ def verdict_schema() -> dict[str, Any]:
                         "checks": {"type": "array", "items": {"type": "object"}},
                     }
                 ),
-                "not_proven": {"type": "array", "items": _object({"id": _TEXT, "reason": _TEXT})},
+                "not_proven": {
+                    "type": "array",
+                    "items": _object({"id": _TEXT, "reason": _TEXT, "finding": _finding()}, optional=("finding",)),
+                },
                 "tests": {"type": "array", "items": _test()},
                 "requirements": {"type": "array", "items": _requirement()},
                 "coverage": _coverage(),
@@ -60,7 +65,19 @@ def verdict_schema() -> dict[str, Any]:
 def _requirement() -> dict[str, Any]:
     verdict = {"enum": [*WORST_FIRST, "not applicable"]}
     tests = {"type": "array", "items": _object({"id": _TEXT, "verdict": {"enum": [*WORST_FIRST, *UNCOUNTED]}})}
-    return _object({"id": _TEXT, "question": _TEXT, "verdict": verdict, "reason": _TEXT, "tests": tests})
+    keys = {"id": _TEXT, "question": _TEXT, "verdict": verdict, "reason": _TEXT, "tests": tests, "left_out": _TEXTS}
+    return _object(keys, optional=("left_out",))
+
+
+def _finding() -> dict[str, Any]:
+    return _object(
+        {
+            **dict.fromkeys(("code", "subject", "headline", "details", "remedy"), _TEXT),
+            "level": {"enum": list(LEVELS)},
+            "verdict": {"enum": [*WORST_FIRST[:-1], *UNCOUNTED]},
+            "fields": {"type": "object"},
+        }
+    )
 
 
 def _coverage() -> dict[str, Any]:
@@ -103,6 +120,7 @@ def _test() -> dict[str, Any]:
             "title": _TEXT,
             "verdict": {"enum": [*WORST_FIRST, *UNCOUNTED]},
             "reason": _TEXT,
+            "findings": {"type": "array", "items": _finding()},
             "claims": {
                 "type": "array",
                 "items": _object(
@@ -128,7 +146,7 @@ def _test() -> dict[str, Any]:
                 ),
             },
         },
-        optional=("repaired",),
+        optional=("repaired", "findings"),
     )
 
 

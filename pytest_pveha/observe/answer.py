@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Literal
+from typing import Any, Literal
 
 from pytest_pveha.errors import NoProxmox
+from pytest_pveha.terms.finding import Code, Finding, in_words
 
 Verdict = Literal["yes", "no", "cant_tell", "not_there"]
 
@@ -21,6 +22,21 @@ class Answer:
     """Between which moments (mono ns) the condition came true, where the condition itself knows them."""
     final: bool = False
     """Whether the answer cannot change any more, so that waiting longer is useless."""
+    findings: tuple[Finding, ...] = ()
+    """What is wrong, if the answer says more than the code of its question: which guest or node, or at which level."""
+
+    def found(self, code: Code, title: str) -> tuple[Finding, ...]:
+        """Return the findings of this answer to a check with that code and title; none if the answer is yes."""
+        if self.verdict == "yes" or self.findings:
+            return self.findings
+        if self.verdict == "no":
+            return (code("", self.saw),)
+        return (code.unknown(f"the check “{title}” can't tell", "", self.saw),)
+
+    def to_json(self, code: Code, title: str) -> dict[str, Any]:
+        """Return its fields in the journal's line about such a check."""
+        findings = [finding.to_json() for finding in self.found(code, title)]
+        return {"answer": self.verdict, "saw": self.saw, **({"findings": findings} if findings else {})}
 
 
 def yes(saw: str, bounds: tuple[int, int] | None = None) -> Answer:
@@ -31,6 +47,13 @@ def yes(saw: str, bounds: tuple[int, int] | None = None) -> Answer:
 def no(saw: str) -> Answer:
     """The condition was seen not to hold."""
     return Answer("no", saw)
+
+
+def wrong(finding: Finding, *more: Finding) -> Answer:
+    """A check found this. It can't tell if none of the findings is an observation."""
+    findings = (finding, *more)
+    seen = any(one.verdict == "rejected" for one in findings)
+    return Answer("no" if seen else "cant_tell", in_words(findings, len(findings)), findings=findings)
 
 
 def never(saw: str) -> Answer:

@@ -2,16 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-from dataclasses import dataclass
-from typing import TypeVar
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from functools import wraps
+from inspect import signature
+from string import Formatter
+from typing import Any, ParamSpec, TypeVar
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import CantTell, NoProxmox, NotMet, NotThere, SiteError
 from pytest_pveha.observe.answer import Answer, Verdict, cant_tell, not_there, yes
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.terms.expectations import NOT_MET, not_met, not_seen
+from pytest_pveha.terms.finding import Code, carrying, define
 
 T = TypeVar("T")
+P = ParamSpec("P")
 
 SELDOM = 5.0
 """Most seconds between two questions in a long wait: the sentinel sees the site at each question, and must not miss
@@ -31,6 +37,45 @@ class Condition:
     ask: Callable[[Observer], Answer]
     closely: bool = False
     """Whether a long wait asks as often as a short one, because the moment at which it comes true is measured."""
+    code: Code = NOT_MET
+    """What a test finds if it doesn't come true; see ``expectation``."""
+    fields: Mapping[str, Any] = field(default_factory=dict)
+
+
+def expectation(name: str, headline: str, remedy: str) -> Callable[[Callable[P, Condition]], Callable[P, Condition]]:
+    """Give the conditions that the function returns a code of their own.
+
+    Headline and remedy may name ``{within:duration}`` and the function's arguments. Nodes and guests are written by
+    name and id. The first argument that the headline names is the finding's subject, if it is one of them.
+    """
+    code = define(name, headline, remedy)
+    named = [key for text in (headline, remedy) for _, key, _, _ in Formatter().parse(text) if key]
+
+    def decorate(make: Callable[P, Condition]) -> Callable[P, Condition]:
+        parameters = signature(make)
+
+        @wraps(make)
+        def coded(*args: P.args, **kwargs: P.kwargs) -> Condition:
+            given = parameters.bind(*args, **kwargs)
+            given.apply_defaults()
+            fields = {key: _plain(given.arguments[key]) for key in named if key in given.arguments}
+            first = next(iter(fields.values()), "")
+            subject = first[0] if isinstance(first, list) and len(first) == 1 else first
+            fields["subject"] = subject if isinstance(subject, str) else ""
+            return replace(make(*args, **kwargs), code=code, fields=fields)
+
+        return coded
+
+    return decorate
+
+
+def _plain(thing: object) -> object:
+    """Return a guest's id, another handle's name, or a list of those."""
+    if thing is None or isinstance(thing, str | int | float):
+        return thing
+    if isinstance(thing, Iterable):
+        return [_plain(member) for member in (sorted(thing) if isinstance(thing, frozenset | set) else thing)]
+    return getattr(thing, "sid", None) or getattr(thing, "name", None) or str(thing)
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,7 +166,7 @@ def _wait_until(
         if answer.verdict == "no":
             low = asked
         if answer.final:
-            raise NotMet(f"{condition.name}: that can no longer happen: {answer.saw}", answer.saw)
+            raise _missed(condition, within, answer, f"that can no longer happen: {answer.saw}")
         if answered >= end:
             break
         if not condition.closely:
@@ -130,5 +175,12 @@ def _wait_until(
         due = max(due + round(pause(waited) * SECOND), answered)
         clock.sleep_until(min(due, max(end, answered)))
     if answer.verdict == "no":
-        raise NotMet(f"{condition.name}: not within {within:g} s; last seen: {answer.saw}", answer.saw)
-    raise CantTell(condition.name, within, answer.saw)
+        raise _missed(condition, within, answer, f"not within {within:g} s; last seen: {answer.saw}")
+    unseen = not_seen(condition.code, condition.name, within, answer.saw)
+    raise carrying(CantTell(condition.name, within, answer.saw), unseen)
+
+
+def _missed(condition: Condition, within: float, answer: Answer, why: str) -> NotMet:
+    finding = not_met(condition.code, condition.name, within, answer.saw, **condition.fields)
+    finding = replace(finding, details=why) if answer.final else finding
+    return carrying(NotMet(f"{condition.name}: {why}", answer.saw), finding)

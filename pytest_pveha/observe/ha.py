@@ -12,9 +12,10 @@ from pytest_pveha.handles.guest import Guests, Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.clocks import wrong_clock
-from pytest_pveha.observe.condition import Condition, each_of
+from pytest_pveha.observe.condition import Condition, each_of, expectation
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.watchers.witness import WITNESS_TIMEOUT
+from pytest_pveha.terms.expectations import WHOLE_QUORUM
 
 REREAD = 30 * SECOND
 """Nanoseconds after which a journal is read again for why a guest does not start. The LRM tries every ten seconds."""
@@ -314,6 +315,11 @@ def online(node: Node) -> Condition:
     return Condition(f"node {node.name} is back", ask)
 
 
+@expectation(
+    WHOLE_QUORUM,
+    "the cluster was not quorate with all its nodes within {within:duration}",
+    "Run “pvecm status” and “corosync-cfgtool -s” on the node that is missing",
+)
 def quorum_whole(but: frozenset[str] = frozenset()) -> Condition:
     """Every node says itself that the cluster is quorate and has all nodes, except those in ``but``."""
 

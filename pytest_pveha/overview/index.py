@@ -23,6 +23,7 @@ from pytest_pveha.overview.site import DeclaredSite, RunSummary, SiteStatus, sta
 from pytest_pveha.report import words
 from pytest_pveha.report.badges import WORST_FIRST, Badge, badge
 from pytest_pveha.report.html import STYLE, style, templates
+from pytest_pveha.terms import durations
 from pytest_pveha.whole_files import write_whole
 
 INDEX: Final = "index.html"
@@ -106,8 +107,8 @@ def changes(standing: SiteStatus) -> list[str]:
     lines = []
     for name, seconds in last.recovery.items() if last is not None else ():
         before = next((run.recovery[name] for run in reversed(earlier) if run and name in run.recovery), None)
-        was = "" if before is None else f", before {words.length(before)}"
-        lines.append(f"{words.clean(name)}: {words.length(seconds)}{was}")
+        was = "" if before is None else f", before {durations.length(before)}"
+        lines.append(f"{words.clean(name)}: {durations.length(seconds)}{was}")
     return lines
 
 

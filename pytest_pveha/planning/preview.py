@@ -28,7 +28,6 @@ from pytest_pveha.planning.rights import ask_rights
 from pytest_pveha.readiness.checks import run_checks
 from pytest_pveha.readiness.organisation import date_of
 from pytest_pveha.report.plan import plan_lines
-from pytest_pveha.report.words import length
 from pytest_pveha.run.approval import Approved, approved, needed
 from pytest_pveha.run.backup_jobs import due, moment
 from pytest_pveha.run.first_loss import losses
@@ -54,6 +53,7 @@ from pytest_pveha.scenario.objectives import LIVE, WITHOUT_QUORUM
 from pytest_pveha.selection.order import Risk, risk
 from pytest_pveha.selection.suite_test import SuiteTest
 from pytest_pveha.selection.targets import switches
+from pytest_pveha.terms.durations import length
 from pytest_pveha.whole_files import rewrite
 
 DAY = 86400.0

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
+from typing import Any
 
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.answer import Answer
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.terms.finding import CODES, Code, Finding, Level, literal
 
 Ask = Callable[[Observer], Answer]
 AskNodes = Callable[[Observer, Nodes], Answer]
@@ -45,6 +47,17 @@ class Check:
     """What is asked when the run ends, if that is more than after each test."""
     ask_nodes: AskNodes | None = None
     """Asks only some nodes. After a test, such a check asks only those that have booted."""
+    headline: str = ""
+    """What is wrong if the answer is no; see ``Code``."""
+    level: Level = "fail"
+    code_name: str = ""
+    """The name of its code, if another code has the check's name."""
+
+    @property
+    def code(self) -> Code:
+        """The code of its findings, unless an answer has its own."""
+        headline = self.headline or f"the check “{literal(self.title)}” failed"
+        return Code(self.code_name or self.name, headline, literal(self.advice), self.level)
 
 
 REGISTERED: dict[str, dict[str, Check]] = {part: {} for part in PARTS}
@@ -56,6 +69,9 @@ def check(
     title: str,
     advice: str,
     *,
+    headline: str = "",
+    level: Level = "fail",
+    code: str = "",
     blocks: bool = False,
     about: str = "site",
     after: str = "",
@@ -69,6 +85,9 @@ def check(
         name: the check's id in journals and in the ids of tests; unique in its part.
         title: the statement that is true if the answer is yes.
         advice: what to do if it is no.
+        headline: what is wrong then, as a sentence without its capital and full stop.
+        level: ``warning`` for advice and inferences.
+        code: the name of its findings, if another code has its own name.
         blocks: any answer but yes blocks every destructive test; otherwise only the readiness suites run the check.
         about: one of PARTS. The check is skipped on sites without that part.
         after: the check of the same part, from another file, that runs before this one.
@@ -82,14 +101,25 @@ def check(
         if name in REGISTERED[about]:
             raise ValueError(f"two readiness checks about {about} are called {name}")
         last = ask if strict_at_end else None
-        REGISTERED[about][name] = Check(name, title, advice, ask, blocks, after, again, ask_again, last)
-        return REGISTERED[about][name]
+        made = Check(name, title, advice, ask, blocks, after, again, ask_again, last, None, headline, level, code)
+        REGISTERED[about][name] = made
+        CODES.append(made.code)
+        return made
 
     return register
 
 
 def check_of_nodes(
-    name: str, title: str, advice: str, *, blocks: bool = False, about: str = "site", after: str = ""
+    name: str,
+    title: str,
+    advice: str,
+    *,
+    headline: str = "",
+    level: Level = "fail",
+    code: str = "",
+    blocks: bool = False,
+    about: str = "site",
+    after: str = "",
 ) -> Callable[[AskNodes], Check]:
     """Register the function below as a check of something that a node's boot can change; see ``check``.
 
@@ -101,7 +131,18 @@ def check_of_nodes(
             return ask(observer, observer.site.nodes)
 
         of_all.__module__ = ask.__module__  # checks run in the order of their files
-        made = check(name, title, advice, blocks=blocks, about=about, after=after, again=AFTER_BOOT)(of_all)
+        made = check(
+            name,
+            title,
+            advice,
+            headline=headline,
+            level=level,
+            code=code,
+            blocks=blocks,
+            about=about,
+            after=after,
+            again=AFTER_BOOT,
+        )(of_all)
         REGISTERED[about][name] = replace(made, ask_nodes=ask)
         return REGISTERED[about][name]
 
@@ -113,11 +154,16 @@ class CheckResult:
     check: Check
     answer: Answer
 
-    def to_json(self) -> dict[str, str]:
+    @property
+    def findings(self) -> tuple[Finding, ...]:
+        """What the check found; nothing if its answer is yes."""
+        return self.answer.found(self.check.code, self.check.title)
+
+    def to_json(self) -> dict[str, Any]:
+        check = self.check
         return {
-            "id": self.check.name,
-            "title": self.check.title,
-            "answer": self.answer.verdict,
-            "saw": self.answer.saw,
-            "advice": self.check.advice,
+            "id": check.name,
+            "title": check.title,
+            "advice": check.advice,
+            **self.answer.to_json(check.code, check.title),
         }

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from pytest_pveha.report import words
-from pytest_pveha.report.figures import quantity
+from pytest_pveha.terms.figures import quantity
 
 _ROWS: Final = 3
 _CHANGES: Final = 4

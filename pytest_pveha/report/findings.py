@@ -2,38 +2,28 @@
 
 from __future__ import annotations
 
-import re
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any, Final
 
+from pytest_pveha.judge.endings import HEAL
 from pytest_pveha.report import words
 from pytest_pveha.report.badges import Badge, badge
-from pytest_pveha.report.figures import readable
 from pytest_pveha.report.scenarios import function
+from pytest_pveha.terms.left_out import WAIVED
+from pytest_pveha.terms.verdicts import GATE, RUN
 
 _SEVERITY: Final = {"dirty": "high", "rejected": "high", "inconclusive": "medium", "invalid": "medium"}
 """The severity of a verdict; any other is low."""
 
-_REMEDY: Final = {
-    "rejected": "Look up in the test's details what failed or took longest, fix it, and repeat the test.",
-    "dirty": f"{words.HEAL}.",
-    "inconclusive": "Look up in the test's details what could not be observed, fix it, and repeat the test.",
-    "invalid": "Find out why the fault had no effect, and repeat the test.",
-    "not proven": "Remove the cause, and run the test.",
-    "waived": "Remove the cause before the waiver expires, and run the test.",
-}
 _IMPACT: Final = {
     "rejected": "The cluster may do the same in a real failure.",
     "dirty": "The site may not survive the next failure.",
     "waived": "This risk is accepted for now.",
 }
 _UNKNOWN: Final = "The run doesn't show how the cluster behaves in this case."
-
-_WAIVER: Final = re.compile(r"(?P<why>.*) \((?P<owner>.*), until (?P<until>\d{4}-\d\d-\d\d)\)", re.DOTALL)
-"""The reason of a waived test (``suite_test``)."""
 
 _MOST_QUESTIONS: Final = 3
 
@@ -70,7 +60,7 @@ def findings(verdict: Mapping[str, Any], environment: Mapping[str, Any]) -> list
     owner, due = str(policy.get("owner") or ""), _due(verdict["finished"], policy.get("within"))
     found = [
         *_site(verdict, owner, due),
-        *_gate(verdict["gate"], owner, due),
+        *_gate(verdict, owner, due),
         *_tests(verdict, environment, owner, due),
     ]
     return sorted(found, key=lambda finding: ("high", "medium", "low").index(finding.severity))
@@ -82,52 +72,49 @@ def _site(verdict: Mapping[str, Any], owner: str, due: str) -> Iterator[Problem]
     if left["differences"] or words.word(verdict["verdict"]) == "dirty":
         saw = "; ".join(left["differences"]) or "The run could not put everything back."
         title = "The site was not left as it was found"
-        yield Problem("high", badge("dirty"), title, saw, _IMPACT["dirty"], _REMEDY["dirty"], owner, due)
+        yield Problem("high", badge("dirty"), title, saw, _IMPACT["dirty"], f"{HEAL}.", owner, due)
     for item in verdict["not_proven"]:
-        if item["id"] == words.RUN:
+        if item["id"] == RUN:
             impact = "What had not been tested by then is not proven."
-            title, remedy = "The run as a whole is not proven", "Remove the cause, and run it again."
+            title, remedy = "The run as a whole is not proven", _remedy(item["finding"])
             yield Problem("medium", badge("not proven"), title, item["reason"], impact, remedy, owner, due)
 
 
-def _gate(gate: Mapping[str, Any], owner: str, due: str) -> Iterator[Problem]:
-    """Yield a finding for each readiness check that didn't say yes."""
-    refused = gate["verdict"] not in ("accepted", "not applicable")
+def _remedy(finding: Mapping[str, Any]) -> str:
+    remedy: str = finding["remedy"]
+    return remedy and words.sentence(words.capital(remedy))
+
+
+def _gate(verdict: Mapping[str, Any], owner: str, due: str) -> Iterator[Problem]:
+    """Yield what the readiness checks before the first fault found."""
+    refused = verdict["gate"]["verdict"] not in ("accepted", "not applicable")
     impact = "The site is not fit to be tested, so nothing was broken." if refused else _UNKNOWN
-    for check in gate["checks"]:
-        answer = check.get("answer")
-        if answer in ("yes", "not_there"):
-            continue
-        verdict = "rejected" if answer == "no" else "inconclusive"
-        title, advice = str(check.get("title") or check.get("id") or ""), str(check.get("advice") or "")
-        saw = readable(str(check.get("saw") or "nothing was seen"))
-        yield Problem(_SEVERITY[verdict], badge(verdict), title, saw, impact, advice, owner, due)
+    for finding in (found for test in verdict["tests"] if test["id"] == GATE for found in test["findings"]):
+        word, title, saw = finding["verdict"], words.capital(finding["headline"]), finding["details"]
+        yield Problem(_SEVERITY.get(word, "low"), badge(word), title, saw, impact, _remedy(finding), owner, due)
 
 
 def _tests(verdict: Mapping[str, Any], environment: Mapping[str, Any], owner: str, due: str) -> Iterator[Problem]:
     """Yield a finding for each cause for which tests weren't accepted. Causes that differ only in numbers are one."""
-    causes: dict[tuple[str, str], list[Mapping[str, Any]]] = {}
+    causes: dict[tuple[str, str, str], list[Mapping[str, Any]]] = {}
     for test in verdict["tests"]:
-        word = words.word(test["verdict"])
-        if word not in ("accepted", "not applicable") and test["id"] != words.GATE:
-            alike = words.without_numbers(words.first_finding(test["reason"] or ""))
-            causes.setdefault((word, alike), []).append(test)
-    for (word, _), tests in causes.items():
-        first = tests[0]
+        if test["verdict"] != "not applicable" and test["id"] != GATE and (cause := words.cause(test)):
+            causes.setdefault((test["verdict"], *words.alike(cause)), []).append(test)
+    for (word, _, _), tests in causes.items():
+        first, cause = tests[0], words.cause(tests[0]) or {}
         titles = list(dict.fromkeys(test["title"] or test["id"] for test in tests))
-        waiver = _WAIVER.fullmatch(first["reason"] or "") if word == "waived" else None
-        remedy = words.remedy(words.first_missed(first)) if word == "rejected" else ""
+        waiver = cause["fields"] if cause["code"] == WAIVED.name else {}
         yield Problem(
             _SEVERITY.get(word, "low"),
             badge(word),
             f"{word.capitalize()}: {titles[0]}"
             if len(titles) == 1
             else f"{len(tests)} tests are {word} for the same reason",
-            waiver["why"] if waiver else readable(first["reason"] or "no reason was given", environment.get("guests")),
+            waiver.get("why") or words.named(first["reason"], environment.get("guests")),
             _impact(word, {test["id"] for test in tests}, verdict),
-            f"{remedy}. Then repeat the test." if remedy else _REMEDY.get(word, _REMEDY["not proven"]),
-            waiver["owner"] if waiver else owner,
-            waiver["until"] if waiver else due,
+            _remedy(cause),
+            waiver.get("owner") or owner,
+            waiver.get("until") or due,
             tuple(test["id"] for test in tests),
             _command(tests, str(environment.get("inventory") or "")),
         )

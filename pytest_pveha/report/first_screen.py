@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from markupsafe import Markup
 
-from pytest_pveha.report.figures import quantity
 from pytest_pveha.report.summary import KeyFigure
+from pytest_pveha.terms.figures import quantity
 
 _WIDTH = 200.0
 _TREND_WIDTH, _TREND_HEIGHT, _EDGE = 120.0, 20.0, 4.0

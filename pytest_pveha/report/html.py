@@ -23,12 +23,13 @@ from pytest_pveha.evidence.sshsig import NAMESPACE
 from pytest_pveha.judge.timeline import TestTimeline
 from pytest_pveha.report import compared, controls, coverage, scenarios, words
 from pytest_pveha.report.badges import answer, badge
-from pytest_pveha.report.figures import readable
 from pytest_pveha.report.findings import findings
 from pytest_pveha.report.first_screen import bar, trend
 from pytest_pveha.report.glossary import GLOSSARY
 from pytest_pveha.report.single_test import details, has_details
 from pytest_pveha.report.summary import summarise
+from pytest_pveha.terms import durations
+from pytest_pveha.terms.verdicts import GATE, RUN, UNCOUNTED
 
 STYLE: Final = "report.css"
 """The name of the style's file beside the page."""
@@ -91,7 +92,7 @@ class _Page:
 
     def context(self) -> dict[str, Any]:
         verdict = self._verdict
-        tests = [test for test in verdict["tests"] if test["id"] != words.GATE]
+        tests = [test for test in verdict["tests"] if test["id"] != GATE]
         ran = [test for test in tests if self._ran(test)]
         detailed = self._detailed(ran)
         anchors = {test["id"]: f"test-{number}" for number, test in enumerate(detailed, start=1)}
@@ -136,7 +137,7 @@ class _Page:
     def _ran(self, test: Mapping[str, Any]) -> bool:
         """Return whether the test belongs into the table of scenarios: it was begun, or it has a verdict of its own."""
         verdict = words.word(test["verdict"])
-        return verdict not in words.UNCOUNTED and (
+        return verdict not in UNCOUNTED and (
             verdict != "not proven" or has_details(test, self._timelines.get(test["id"]))
         )
 
@@ -154,7 +155,7 @@ class _Page:
             for test in tests
             if test["id"] not in shown
         ]
-        known = {words.RUN, *(test["id"] for test in tests)}
+        known = {RUN, *(test["id"] for test in tests)}
         rows += [
             ("not proven", item["reason"], "test" if "::" in item["id"] else "result", words.measure(item["id"]))
             for item in self._verdict["not_proven"]
@@ -166,7 +167,7 @@ class _Page:
         return [
             {
                 "verdict": badge(verdict),
-                "reason": readable(reason, self._names),
+                "reason": words.named(reason, self._names),
                 "number": f"{len(names)} {kind}{'' if len(names) == 1 else 's'}",
                 "names": _some(dict.fromkeys(names)),
             }
@@ -190,7 +191,7 @@ class _Page:
             ("Proxmox VE", "; ".join(f"{version} on {_some(nodes)}" for version, nodes in versions.items())),
             ("Started", words.moment(verdict["started"])),
             ("Finished", words.moment(verdict["finished"])),
-            ("Took", words.duration(took) if took is not None else None),
+            ("Took", durations.duration(took) if took is not None else None),
             ("Scope", str(verdict["scope"])),
             ("Campaign", _drawn(verdict.get("campaign"))),
             ("Run", verdict["run"]),
@@ -210,7 +211,7 @@ class _Page:
             {
                 **row,
                 "badge": badge(row["verdict"]),
-                "reason": words.short(readable(row["reason"], self._names), _LONGEST_WHY),
+                "reason": words.short(words.named(row["reason"], self._names), _LONGEST_WHY),
                 "tests": [
                     {
                         "badge": badge(result["verdict"]),
@@ -252,7 +253,7 @@ class _Page:
                 {
                     "title": check.get("title", check.get("id", "")),
                     "badge": answer(str(check.get("answer", ""))),
-                    "saw": readable(str(check.get("saw", ""))),
+                    "saw": str(check.get("saw", "")),
                     "advice": check.get("advice", "") if check.get("answer") != "yes" else "",
                 }
                 for check in gate["checks"]

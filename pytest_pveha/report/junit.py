@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from pytest_pveha.report import figures, words
+from pytest_pveha.report import words
+from pytest_pveha.terms import figures
 
 PROPERTY = "pveha.verdict"
 

@@ -7,6 +7,7 @@ from typing import Any
 
 from pytest_pveha.judge.records import FencePathRecord
 from pytest_pveha.report import words
+from pytest_pveha.terms import durations
 
 _WORST = ("no", "cant_tell", "yes")
 _LOOKS = {"no": ("✗", "rejected"), "cant_tell": ("?", "inconclusive"), "yes": ("✓", "accepted")}
@@ -39,7 +40,7 @@ def _cell(path: FencePathRecord | None) -> dict[str, str]:
         return {"sign": sign, "css": css, "text": "not asked"}
     sign, css = _LOOKS[min((path.answer, path.own, path.may), key=_WORST.index)]
     if path.answer == "yes":
-        text = words.seconds(path.seconds[1])
+        text = durations.seconds(path.seconds[1])
     else:
         text = "no answer" if path.answer == "no" else "can't tell"
     return {"sign": sign, "css": css, "text": text}

@@ -8,7 +8,7 @@ from datetime import datetime
 from itertools import groupby
 from typing import Any, Protocol
 
-from pytest_pveha.report.words import length
+from pytest_pveha.terms.durations import length
 
 UNSAID = "does not say what it breaks"
 REASONS = 8

@@ -15,8 +15,9 @@ from typing import Any, Final
 from markupsafe import Markup
 
 from pytest_pveha.judge.timeline import ChartedFault, TestTimeline
-from pytest_pveha.report import figures, svg, words
+from pytest_pveha.report import margins, svg, words
 from pytest_pveha.report.badges import WORST_FIRST, Badge, badge, worst
+from pytest_pveha.terms import figures
 
 OPTIONS: Final = 60
 """How many nodes, and how many guests, can be chosen in the filter."""
@@ -170,7 +171,7 @@ def _run(
         _where(broken, names),
         words.role(test["id"]),
         verdict,
-        _margin(figures.tightest(test["claims"]), names),
+        _margin(margins.tightest(test["claims"]), names),
         " ".join(css),
     )
 
@@ -179,9 +180,9 @@ def _margin(claim: Mapping[str, Any] | None, names: Mapping[str, str]) -> Margin
     if claim is None:
         return None
     drawing = None
-    if figures.used(claim) is not None:
+    if margins.used(claim) is not None:
         value, low, high, limit = claim["value"], claim["low"], claim["high"], claim["objective"]
-        drawing = svg.margin(value, low, high, limit, claim["verdict"], origin=figures.origin(claim))
+        drawing = svg.margin(value, low, high, limit, claim["verdict"], origin=margins.origin(claim))
     subject = "" if claim["subject"] == "cluster" else f" of {names.get(claim['subject'], claim['subject'])}"
     about = f"{words.measure(claim['measure'])}{subject}"
     return Margin(drawing, figures.figure(claim), figures.objective(claim), about)
@@ -216,16 +217,16 @@ def _guests(tests: Sequence[Mapping[str, Any]]) -> tuple[list[str], int]:
     for test in tests:
         for claim in test["claims"]:
             if ":" in claim["subject"]:
-                strains[claim["subject"]] = max(figures.strain(claim), strains.get(claim["subject"], (0, -1.0)))
+                strains[claim["subject"]] = max(margins.strain(claim), strains.get(claim["subject"], (0, -1.0)))
     chosen = sorted(strains, key=lambda guest: strains[guest], reverse=True)[:OPTIONS]
     return sorted(chosen, key=_natural), len(strains) - len(chosen)
 
 
 def _badness(test: Mapping[str, Any]) -> tuple[int, tuple[int, float]]:
     """Return a sort key that is greatest for the worst test, or else for the one with the tightest margin."""
-    claim = figures.tightest(test["claims"])
+    claim = margins.tightest(test["claims"])
     rank = {"accepted": 0, "not-proven": 1, "rejected": 3, "dirty": 4}.get(badge(test["verdict"]).css, 2)
-    return rank, (0, -1.0) if claim is None else figures.strain(claim)
+    return rank, (0, -1.0) if claim is None else margins.strain(claim)
 
 
 def _counts(group: Sequence[Mapping[str, Any]]) -> str:

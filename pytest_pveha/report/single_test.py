@@ -11,9 +11,10 @@ from typing import Any, Final
 from markupsafe import Markup
 
 from pytest_pveha.judge.timeline import ProbeTimeline, TestTimeline
-from pytest_pveha.report import badges, figures, svg, words
+from pytest_pveha.report import badges, margins, svg, words
 from pytest_pveha.report.paths import matrix
 from pytest_pveha.report.timeline import Gap, gaps, worst_probes
+from pytest_pveha.terms import durations, figures
 
 _ANSWERING: Final = "application"
 """The phase at whose begin everything that was watched answers again."""
@@ -48,10 +49,10 @@ class _Test:
 
     def context(self) -> dict[str, Any]:
         test, timeline = self._test, self._timeline
-        claims = figures.worst(test["claims"], _MOST_ROWS)
+        claims = margins.worst(test["claims"], _MOST_ROWS)
         outages = self._outages()
         accepted = words.word(test["verdict"]) == "accepted"
-        reason = figures.readable(test["reason"] or "", self._names)
+        reason = words.named(test["reason"], self._names)
         return {
             "anchor": self._anchor,
             "id": test["id"],
@@ -101,7 +102,7 @@ class _Test:
         charts = []
         for number, name in enumerate(dict.fromkeys(claim["measure"] for claim in drawn), start=1):
             every = [claim for claim in drawn if claim["measure"] == name]
-            claims = figures.worst(every, _MOST_DRAWN)
+            claims = margins.worst(every, _MOST_DRAWN)
             described = "; ".join(
                 f"{self._name(claim['subject'])}: {figures.figure(claim)}, objective {figures.objective(claim)}, "
                 f"{claim['verdict']}"
@@ -115,7 +116,7 @@ class _Test:
                     claim["high"],
                     claim["objective"],
                     claim["verdict"],
-                    floor=words.direction(claim) == "at_least",
+                    floor=figures.direction(claim) == "at_least",
                 )
                 for claim in claims
             ]
@@ -131,7 +132,7 @@ class _Test:
             {
                 "number": str(number),
                 "name": phase["name"],
-                "start": words.duration(phase["start"]),
+                "start": durations.duration(phase["start"]),
                 "bounds": _span(phase["low"], phase["high"]),
                 "source": str(phase["source"] or ""),
             }
@@ -154,7 +155,7 @@ class _Test:
             svg.PhaseBar(index + 1, phase["name"], phase["start"], end, calm=index >= answering)
             for index, (phase, end) in enumerate(zip(phases, ends, strict=True))
         ]
-        described = "; ".join(f"{phase['name']} at {words.duration(phase['start'])}" for phase in phases)
+        described = "; ".join(f"{phase['name']} at {durations.duration(phase['start'])}" for phase in phases)
         title = f"Phases of recovery: {self._test['title']}"
         return svg.steps(f"{self._anchor}-phases", title, f"{described} after the fault.", rows)
 
@@ -201,8 +202,8 @@ class _Test:
         return [
             {
                 "subject": self._lane_name(probe),
-                "from": words.duration(gap.start),
-                "to": words.duration(gap.end) if gap.end is not None else f"not by {words.duration(gap.last)}",
+                "from": durations.duration(gap.start),
+                "to": durations.duration(gap.end) if gap.end is not None else f"not by {durations.duration(gap.last)}",
                 "text": _gap_text(gap),
                 "kind": ("" if gap.known else "unknown: ") + (words.clean(gap.saw) or "no good answer"),
             }
@@ -216,10 +217,10 @@ class _Test:
         return [
             {
                 "condition": words.clean(expected.condition),
-                "within": words.limit(expected.within) if expected.within is not None else "",
+                "within": durations.limit(expected.within) if expected.within is not None else "",
                 "badge": badges.answer(expected.outcome),
                 "at": _span(expected.low, expected.high),
-                "saw": figures.readable(words.clean(expected.saw)),
+                "saw": words.clean(expected.saw),
             }
             for expected in (self._timeline.expectations if self._timeline else ())
         ]
@@ -227,13 +228,13 @@ class _Test:
 
 def _gap_text(gap: Gap) -> str:
     kind = "no good answer" if gap.known else "unknown"
-    end = f"to {words.duration(gap.end)}" if gap.end is not None else "and not back while watched"
-    return f"{kind} from {words.duration(gap.start)} {end}"
+    end = f"to {durations.duration(gap.end)}" if gap.end is not None else "and not back while watched"
+    return f"{kind} from {durations.duration(gap.start)} {end}"
 
 
 def _span(low: float | None, high: float | None) -> str:
     """Return two moments as a span; as one if they read the same."""
     if low is None or high is None:
         return ""
-    first, last = words.duration(low), words.duration(high)
+    first, last = durations.duration(low), durations.duration(high)
     return first if first == last else f"{first} to {last}"

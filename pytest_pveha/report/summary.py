@@ -8,21 +8,23 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
+from pytest_pveha.judge import endings
 from pytest_pveha.judge.rules import RULES
-from pytest_pveha.judge.verdict import WORST_FIRST
+from pytest_pveha.judge.verdict import NOT_RUN
 from pytest_pveha.report import words
 from pytest_pveha.report.compared import Since, day, since
-from pytest_pveha.report.figures import figure, objective, readable
+from pytest_pveha.terms import durations, left_out
+from pytest_pveha.terms.figures import figure, objective
+from pytest_pveha.terms.verdicts import GATE, RUN, UNCOUNTED, WORST_FIRST
 
 _MOST_CAUSES: Final = 3
-_NOT_SELECTED: Final = "not selected: "
-_DIRTY: Final = "the site is DIRTY: "
-_UNFINISHED: Final = ("did not run: ", "interrupted: ")
+_LOOK_IT_UP: Final = "Read in the report what it found"
+"""The remedy of a user's own check or measure that names none."""
+_UNFINISHED: Final = (NOT_RUN.name, endings.INTERRUPTED.name)
 _RECOVERY: Final = ("recovery_time", "downtime")
 _TWICE: Final = ("runs_on_two_nodes", "double_runs", "overlaps")
 _OTHER_NODE: Final = re.compile(r"others?-\d")
 """Roles in test ids that any node but the CRM master plays."""
-_GUEST: Final = re.compile(r"\b(vm|ct):\d+\b")
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +36,6 @@ class Cause:
     scenarios: tuple[str, ...]
     """The names of these tests in words: ``power loss of one node``."""
     remedy: str
-    """What to do about it; empty if only general advice is known."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +46,7 @@ class Open:
     todo: str
 
     def __str__(self) -> str:
-        return f"{words.sentence(self.what)} {words.sentence(self.todo)}"
+        return f"{words.sentence(self.what)} {words.sentence(words.capital(self.todo))}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,14 +132,14 @@ def summarise(verdict: Mapping[str, Any], environment: Mapping[str, Any], most: 
     verdict, environment = words.clean(verdict), words.clean(environment)
     names: dict[str, str] = environment.get("guests") or {}
     took = words.between(verdict["started"], verdict["finished"])
-    tests = [test for test in verdict["tests"] if test["verdict"] not in words.UNCOUNTED]
+    tests = [test for test in verdict["tests"] if test["verdict"] not in UNCOUNTED]
     return Summary(
         verdict=verdict["verdict"],
         simulated=verdict["simulated"],
         site=verdict["site"] or "unknown site",
         run=verdict["run"],
         date=words.moment(verdict["started"]),
-        took="" if took is None else words.length(took),
+        took="" if took is None else durations.length(took),
         operator=environment.get("operator") or "",
         ticket=environment.get("ticket") or "",
         afterwards=_afterwards(verdict),
@@ -169,10 +170,10 @@ def _afterwards(verdict: Mapping[str, Any]) -> str:
 def _sentence(verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]], names: Mapping[str, str]) -> str:
     """Return the sentence that explains the verdict."""
     word = words.word(verdict["verdict"])
-    ran = [test for test in tests if test["id"] != words.GATE and not _is_unfinished(test)]
+    ran = [test for test in tests if test["id"] != GATE and not _is_unfinished(test)]
     if word == "accepted":
-        left_out = sum(item["reason"].startswith(_NOT_SELECTED) for item in verdict["not_proven"])
-        more = f"; {_tests(left_out)} {'was' if left_out == 1 else 'were'} left out" if left_out else ""
+        missing = sum(map(_is_not_selected, verdict["not_proven"]))
+        more = f"; {_tests(missing)} {'was' if missing == 1 else 'were'} left out" if missing else ""
         return f"{_all(len(ran))} met {'its' if len(ran) == 1 else 'their'} objectives{more}"
     causes = [cause.text for cause in _causes(tests, word, names)]
     if word == "dirty":
@@ -180,12 +181,12 @@ def _sentence(verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]], na
     gate = verdict["gate"]["verdict"]
     if gate in ("rejected", "inconclusive") and not any(test["claims"] for test in ran):
         ready = "is not ready" if gate == "rejected" else "may not be ready"
-        return f"Nothing was broken, because the site {ready}{_why([text for text, _ in _unready(verdict['gate'])])}"
-    whole = next((item["reason"] for item in verdict["not_proven"] if item["id"] == words.RUN), "")
+        return f"Nothing was broken, because the site {ready}{_why([text for text, _ in _unready(verdict)])}"
+    whole = next((item["reason"] for item in verdict["not_proven"] if item["id"] == RUN), "")
     if word == "not proven" and whole:
-        ended = f"; {len(ran)} of {_tests(sum(test['id'] != words.GATE for test in tests))} had ended by then"
+        ended = f"; {len(ran)} of {_tests(sum(test['id'] != GATE for test in tests))} had ended by then"
         return f"{whole[:1].upper()}{whole[1:]}{ended if ran else ''}"
-    concerned = sum(test["verdict"] == word for test in tests if test["id"] != words.GATE)
+    concerned = sum(test["verdict"] == word for test in tests if test["id"] != GATE)
     said = {
         "rejected": f"{concerned} of {_tests(len(ran))} failed",
         "inconclusive": f"Nothing failed, but {concerned} of {_tests(len(ran))} can't be judged",
@@ -203,69 +204,51 @@ def _why(causes: Sequence[str]) -> str:
 
 def _not_as_found(verdict: Mapping[str, Any], causes: Sequence[str]) -> str:
     """Return what is different on the site now, or what could not be healed."""
-    whole = [item["reason"] for item in verdict["not_proven"] if item["id"] == words.RUN]
-    # the last reason for the whole run is about faults
-    differences = (verdict.get("left") or {}).get("differences") or causes or whole[-1:]
+    unhealed = [item["reason"] for item in verdict["not_proven"] if item["finding"]["verdict"] == "dirty"]
+    differences = (verdict.get("left") or {}).get("differences") or causes or unhealed
     if not differences:
         return "The site may not be as it was found"
     more = f"; and {len(differences) - 1} more" if len(differences) > 1 else ""
-    return f"The site is not as it was found: {words.short(differences[0].removeprefix(_DIRTY))}{more}"
+    return f"The site is not as it was found: {words.short(differences[0])}{more}"
 
 
-def _unready(gate: Mapping[str, Any]) -> list[tuple[str, str]]:
-    """Return the readiness checks that kept the run from breaking anything, each with its advice."""
-    answers = {"rejected": ("no",), "inconclusive": ("cant_tell",)}.get(gate["verdict"], ())
+def _unready(verdict: Mapping[str, Any]) -> list[tuple[str, str]]:
+    """Return what the readiness checks found that kept the run from breaking anything, each with its remedy."""
     return [
-        (
-            words.short(readable(f"{check.get('title') or check.get('id')}: {check.get('saw')}")),
-            check.get("advice") or "",
-        )
-        for check in gate["checks"]
-        if check.get("answer") in answers
+        (words.short(words.told(finding)), finding["remedy"])
+        for test in verdict["tests"]
+        if test["id"] == GATE and test["verdict"] in ("rejected", "inconclusive")
+        for finding in test["findings"]
+        if finding["level"] != "warning" and finding["verdict"] == test["verdict"]
     ]
 
 
 def _causes(tests: Iterable[Mapping[str, Any]], verdict: str, names: Mapping[str, str]) -> list[Cause]:
     """Return why tests have that verdict, most frequent first. Causes that differ only in figures are one."""
-    if verdict == "accepted":
-        return []
-    texts: dict[str, list[str]] = {}
-    scenarios: dict[str, dict[str, None]] = {}
-    claims: dict[str, list[Mapping[str, Any]]] = {}
+    groups: dict[tuple[str, str], list[tuple[Mapping[str, Any], Mapping[str, Any]]]] = {}
     for test in tests:
-        if test["verdict"] != verdict or test["id"] == words.GATE:
-            continue
-        first = words.first_finding(test["reason"] or "no reason was given")
-        missed = [claim for claim in test["claims"] if claim["verdict"] == verdict]
-        measure = words.first_missed(test)
-        key = measure or words.without_numbers(first)
-        texts.setdefault(key, []).append(words.short(_named(first, names)))
-        scenarios.setdefault(key, {})[words.scenario(test["id"])] = None
-        if measure is not None:
-            claims.setdefault(measure, []).extend(claim for claim in missed if claim["measure"] == measure)
-    causes = [
-        Cause(
-            _claim(words.worst(claims[key])[0][0], names) if key in claims else reasons[0],
-            len(reasons),
-            (*scenarios[key],),
-            words.remedy(key) if verdict == "rejected" else "",
-        )
-        for key, reasons in texts.items()
-    ]
+        if test["verdict"] == verdict and test["id"] != GATE and (finding := words.cause(test)):
+            groups.setdefault(words.alike(finding), []).append((test, finding))
+    causes = []
+    for group in groups.values():
+        shown = _worst([found for test, first in group for found in test["findings"] if _same(found, first)])
+        text = words.short(words.named(words.told(shown), names, with_ids=False))
+        scenarios = tuple(dict.fromkeys(words.scenario(test["id"]) for test, _ in group))
+        causes.append(Cause(text, len(group), scenarios, shown["remedy"] or _LOOK_IT_UP))
     return sorted(causes, key=lambda cause: -cause.tests)
 
 
-def _claim(claim: Mapping[str, Any], names: Mapping[str, str]) -> str:
-    """Return a claim in words: ``recovery time of shop-web 10 min 12 s, objective at most 5 min``."""
-    of = "" if claim["subject"] == "cluster" else f" of {names.get(claim['subject'], claim['subject'])}"
-    if claim["verdict"] == "inconclusive":  # its middle may look as if it met the objective, or missed it
-        claim = {**claim, "value": None}
-    return f"{words.measure(claim['measure'])}{of} {figure(claim)}, objective {objective(claim)}"
+def _same(one: Mapping[str, Any], other: Mapping[str, Any]) -> bool:
+    return (one["verdict"], words.alike(one)) == (other["verdict"], words.alike(other))
 
 
-def _named(text: str, names: Mapping[str, str]) -> str:
-    """Return the reason with readable units, and with guests' names in place of their ids."""
-    return _GUEST.sub(lambda found: names.get(found[0]) or found[0], readable(text))
+def _worst(findings: Sequence[Mapping[str, Any]]) -> Mapping[str, Any]:
+    """Return the one of these similar findings that missed its objective by most; else the first."""
+    claims = [
+        {**found["fields"], "verdict": found["verdict"], "of": found} for found in findings if "low" in found["fields"]
+    ]
+    worst: Mapping[str, Any] = words.worst(claims)[0][0]["of"] if claims else findings[0]
+    return worst
 
 
 # --- what isn't proven, and what to do
@@ -286,38 +269,40 @@ def _open(verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]], names:
     if words.word(verdict["verdict"]) == "dirty":
         yield Open(
             _not_as_found(verdict, [cause.text for cause in _causes(tests, "dirty", names)]),
-            words.HEAL,
+            endings.HEAL,
         )
-    for text, advice in _unready(verdict["gate"]):
-        yield Open(f"Not ready: {text}", words.short(advice or _TODO["not proven"]))
+    for text, advice in _unready(verdict):
+        yield Open(f"Not ready: {text}", words.short(advice or _LOOK_IT_UP))
     finished = [test for test in tests if not _is_unfinished(test)]
     unfinished = [test for test in tests if _is_unfinished(test)]
     for word in WORST_FIRST[1:-1]:
         for cause in _causes(finished, word, names):
             first, *others = cause.scenarios
             where = f"“{first}”{f' and {len(others)} more' if others else ''}"
-            yield Open(f"In {where}, {_tests(cause.tests)} {word}: {cause.text}", cause.remedy or _TODO[word])
+            yield Open(f"In {where}, {_tests(cause.tests)} {word}: {cause.text}", cause.remedy)
     if unfinished:
-        why = unfinished[0]["reason"].partition(": ")[2]
-        yield Open(f"{_tests(len(unfinished))} did not run to the end: {words.short(_named(why, names))}", "Run again")
+        fields = (words.cause(unfinished[0]) or {})["fields"]
+        why = words.named(fields.get("why") or fields.get("message") or "", names, with_ids=False)
+        yield Open(f"{_tests(len(unfinished))} did not run to the end: {words.short(why)}", "Run again")
     judged = {test["id"] for test in tests}
-    rest = [item for item in verdict["not_proven"] if item["id"] not in judged and item["id"] != words.RUN]
-    left_out = [item["reason"].removeprefix(_NOT_SELECTED) for item in rest if item["reason"].startswith(_NOT_SELECTED)]
-    for reason in dict.fromkeys(left_out):
-        yield Open(f"{_tests(left_out.count(reason))} not selected: {reason}", _how_to_select(reason))
+    rest = [item for item in verdict["not_proven"] if item["id"] not in judged and item["id"] != RUN]
+    missing = Counter((item["reason"], item["finding"]["remedy"]) for item in rest if _is_not_selected(item))
+    for (reason, remedy), count in missing.items():
+        yield Open(f"{_tests(count)} {reason}", remedy)
     if verdict["scope"] == "covering":
         yield from _never_proven(verdict)
-    looking = sum(words.ONLY_LOOKS in row["reason"] for row in verdict.get("requirements") or ())
+    looking = sum(left_out.ONLY_LOOKS.name in row["left_out"] for row in verdict.get("requirements") or ())
     if looking:
         yield Open(
             f"{looking} of the owner's questions need the readiness tests",
-            "Run with -m 'destructive or readiness'",
+            left_out.ONLY_LOOKS.remedy,
         )
-    unseen = [item for item in rest if not item["reason"].startswith(_NOT_SELECTED)]
+    unseen = [item for item in rest if not _is_not_selected(item)]
     if unseen:
         measured = {claim["measure"] for test in tests for claim in test["claims"] if claim["verdict"] != "not proven"}
         kinds = dict.fromkeys(
-            _GUEST.sub("a guest", words.measure(item["id"])) + (" (in some tests)" if item["id"] in measured else "")
+            words.GUEST.sub("a guest", words.measure(item["id"]))
+            + (" (in some tests)" if item["id"] in measured else "")
             for item in unseen
         )
         yield Open(words.short(f"Not measured: {', '.join(kinds)}"), "See what was not tested, and why")
@@ -325,13 +310,8 @@ def _open(verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]], names:
         yield from _never_proven(verdict)
 
 
-def _how_to_select(reason: str) -> str:
-    """Return how to run tests that were left out for this reason."""
-    if reason.startswith("scope "):
-        return "Run with --pveha-scope all"
-    if reason.startswith(words.TOO_LONG):
-        return "Repeat the same command in the next window"
-    return "Run them too, without -k and paths"
+def _is_not_selected(unproven: Mapping[str, Any]) -> bool:
+    return unproven["finding"]["code"] in left_out.NOT_SELECTED
 
 
 def _never_proven(verdict: Mapping[str, Any]) -> Iterator[Open]:
@@ -348,14 +328,6 @@ def _never_proven(verdict: Mapping[str, Any]) -> Iterator[Open]:
         )
         gaps = f"The scope covering tests each role, not each node and guest. {gaps}, for {named}"
     yield Open(gaps, "Run with --pveha-scope all" if verdict["scope"] != "all" else "See the coverage")
-
-
-_TODO: Final = {
-    "rejected": "Look up what happened in the test's details, fix it, and run again",
-    "invalid": "Find out why the fault had no effect, then run again",
-    "inconclusive": "Remove the cause, then run again",
-    "not proven": "Remove the cause, then run again",
-}
 
 
 # --- headline figures
@@ -385,8 +357,9 @@ def _headlines(
 
 
 def figures(verdict: Mapping[str, Any]) -> dict[str, float]:
-    """Return a run's headline figures by their names."""
-    return {figure.name: figure.value for figure in summarise(verdict, {}).headlines if figure.value is not None}
+    """Return a run's headline figures by their names. The verdict may be of any version."""
+    tests = [test for test in verdict["tests"] if test["verdict"] not in UNCOUNTED]
+    return {figure.name: figure.value for figure in _headlines(verdict, tests, {}) if figure.value is not None}
 
 
 def _with_past(figure: KeyFigure, comparison: Mapping[str, Any]) -> KeyFigure:
@@ -417,7 +390,7 @@ def _change(figure: KeyFigure, before: float | None, baseline: Mapping[str, Any]
         return f"{change:+g} proven since {then}"
     timers = figure.measure in _RECOVERY and abs(change) <= baseline["timers"]
     explained = ", which Proxmox's timers can explain" if timers else ""
-    return f"{words.length(abs(change))} {'slower' if change > 0 else 'faster'} than on {then}{explained}"
+    return f"{durations.length(abs(change))} {'slower' if change > 0 else 'faster'} than on {then}{explained}"
 
 
 def _slowest(name: str, measure: str, tests: Sequence[Mapping[str, Any]], names: Mapping[str, str]) -> KeyFigure:
@@ -477,7 +450,7 @@ def _ended_early(test: Mapping[str, Any]) -> bool:
 
 def _is_unfinished(test: Mapping[str, Any]) -> bool:
     """Return whether the run ended before the test did."""
-    return test["verdict"] == "not proven" and (test["reason"] or "").startswith(_UNFINISHED)
+    return test["verdict"] == "not proven" and (words.cause(test) or {}).get("code") in _UNFINISHED
 
 
 def _tests(number: int) -> str:

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 from markupsafe import Markup
 
-from pytest_pveha.report.words import duration, limit
+from pytest_pveha.terms.durations import duration, limit
 
 WIDTH = 720.0
 _LABELS = 184.0

@@ -7,8 +7,10 @@ from typing import Any
 
 from pytest_pveha.record.journal import BY_OTHERS, Line
 from pytest_pveha.record.open_runs import open_faults
-from pytest_pveha.report import coverage, figures, words
+from pytest_pveha.report import coverage, words
 from pytest_pveha.report.summary import summarise
+from pytest_pveha.terms import durations, figures
+from pytest_pveha.terms.verdicts import GATE, RUN, UNCOUNTED
 
 _COLUMN = 13
 _SHOWN = 5
@@ -62,7 +64,7 @@ def by_hand(lines: Iterable[Line], inventory: str) -> list[str]:
 
 def _details(verdict: dict[str, Any]) -> Iterator[str]:
     if spent := verdict.get("time"):
-        yield f"site time {words.length(spent['seconds'])}, of which the tool added {_added(spent)}"
+        yield f"site time {durations.length(spent['seconds'])}, of which the tool added {_added(spent)}"
     if campaign := verdict.get("campaign"):
         yield f"drawn by {words.drawn(campaign)}; to repeat one scenario alone add --pveha-step K"
     gate = verdict["gate"]
@@ -73,21 +75,21 @@ def _details(verdict: dict[str, Any]) -> Iterator[str]:
                 yield _row(
                     "", f"{check.get('title') or check.get('id')}: {check.get('saw', '')}. {check.get('advice', '')}"
                 )
-    tests = [test for test in verdict["tests"] if test["id"] != words.GATE]
+    tests = [test for test in verdict["tests"] if test["id"] != GATE]
     for test in tests:
-        if test["verdict"] not in words.UNCOUNTED:
+        if test["verdict"] not in UNCOUNTED:
             yield from _test(test)
     said = {test["id"] for test in tests}
     left = [item for item in verdict["not_proven"] if item["id"] not in said]
     if left:
         yield "not proven:"
     for item in left:
-        yield f"  {'the run as a whole' if item['id'] == words.RUN else item['id']}: {item['reason']}"
+        yield f"  {'the run as a whole' if item['id'] == RUN else item['id']}: {item['reason']}"
     yield from _requirements(verdict)
     yield from _coverage(verdict)
     for row in (verdict.get("left") or {}).get("differences", []):
         yield _row("changed", row)
-    outside = [test for test in tests if test["verdict"] in words.UNCOUNTED]
+    outside = [test for test in tests if test["verdict"] in UNCOUNTED]
     if outside:
         yield "not applicable or waived:"
     yield from dict.fromkeys(
@@ -103,7 +105,7 @@ def _requirements(verdict: Mapping[str, Any]) -> Iterator[str]:
     yield f"the owner's questions{_simulated(verdict)}:"
     for row in rows:
         if row["tests"]:
-            why = f": {figures.readable(row['reason'])}" if row["verdict"] != "accepted" else ""
+            why = f": {row['reason']}" if row["verdict"] != "accepted" else ""
             yield _row(row["verdict"], f"{row['question']}{why}")
     if untouched := [row["question"] for row in rows if not row["tests"]]:
         yield _row("not proven", f"not tested in this run: {'; '.join(untouched)}")
@@ -128,7 +130,7 @@ def _test(test: Mapping[str, Any]) -> Iterator[str]:
     role = words.role(test["id"])
     yield _row(test["verdict"], f"{test['title']}{f' [{role}]' if role else ''}")
     if test["verdict"] != "accepted" and test["reason"]:
-        yield _row("", figures.readable(test["reason"]))
+        yield _row("", test["reason"])
     missed = [claim for claim in test["claims"] if claim["verdict"] != "accepted"]
     for claim in missed[:_SHOWN]:
         yield _row("", f"{claim['verdict']}: {_claim(claim)}")
@@ -160,7 +162,7 @@ def _claim(claim: Mapping[str, Any]) -> str:
 def _added(spent: Mapping[str, Any]) -> str:
     percent = spent["tool_added_percent"]
     share = "" if percent is None else f" ({percent:g} % of the time spent waiting and watching)"
-    return f"{words.length(spent['tool_added'])}{share}"
+    return f"{durations.length(spent['tool_added'])}{share}"
 
 
 def _row(verdict: str, text: str) -> str:

@@ -8,30 +8,14 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from pytest_pveha.errors import printable
+from pytest_pveha.terms.figures import direction
+from pytest_pveha.terms.finding import Finding
 
 if TYPE_CHECKING:
     from pytest_pveha.judge.registry import Definition
 
-GATE = "gate"
-"""The gate's id among the tests."""
-RUN = "run"
-"""The id in ``not_proven`` of reasons that are about the run as a whole."""
-UNCOUNTED = frozenset({"not applicable", "waived"})
-"""Verdicts that are listed but don't count."""
-
-ONLY_LOOKS = "it only looks, and was not selected; -m 'destructive or readiness' takes it too"
-"""Why a destructive run leaves out readiness tests."""
-
-TOO_LONG = "it does not fit into "
-"""How the reason begins for a test that ``--pveha-within`` leaves to a later run."""
-
-HEAL = "Run “pveha heal”, and repair by hand what it reports"
-"""What to do about a dirty site."""
-
-LONG = 120.0
-"""Durations of at least so many seconds are written in minutes and hours."""
-
-OPERATORS = {"at_most": "at most ", "at_least": "at least ", "": ""}
+GUEST = re.compile(r"\b(vm|ct):\d+\b")
+"""A guest's id in a text."""
 
 
 def clean(data: Any) -> Any:
@@ -61,57 +45,6 @@ def short(text: str, most: int = 160) -> str:
 def sentence(text: str) -> str:
     """Return the text with a full stop, unless it ends in an ellipsis."""
     return text if text.endswith(("…", ".")) else f"{text}."
-
-
-def tenth(value: float) -> str:
-    """Return the number with one decimal, and zero without a sign."""
-    text = f"{value:.1f}"
-    return "0.0" if text == "-0.0" else text
-
-
-def seconds(value: float) -> str:
-    """Return a duration to a tenth of a second: ``137.2 s``."""
-    return f"{tenth(value)} s"
-
-
-def length(value: float) -> str:
-    """Return a long duration in hours, minutes and seconds: ``41 min 12 s``."""
-    whole = round(value)
-    hours, minutes = whole // 3600, whole // 60 % 60
-    parts = ((hours, "h"), (minutes, "min"), (whole % 60, "s"))
-    return " ".join(f"{number} {unit}" for number, unit in parts if number) or "0 s"
-
-
-def duration(value: float) -> str:
-    """Return a duration as precisely as people read it: ``9.4 s``, ``2 min 37 s``, ``6 h``."""
-    if abs(value) < LONG:
-        return seconds(value)
-    step = 1 if abs(value) < 3600 else 60
-    return ("-" if value < 0 else "") + length(round(abs(value) / step) * step)
-
-
-def limit(value: float) -> str:
-    """Return an objective's duration: ``60 s``, ``10.9 s``, ``5 min``."""
-    return duration(value).replace(".0 s", " s")
-
-
-def direction(claim: Mapping[str, Any]) -> str:
-    """Return ``at_most`` or ``at_least``, whichever the objective demands; empty if that is unknown.
-
-    verdict.json may lack it, but an accepted or rejected interval nearly always implies it.
-    """
-    low, high, limit = claim["low"], claim["high"], claim["objective"]
-    if claim.get("op"):
-        return "at_most" if claim["op"] == "none" else str(claim["op"]) if claim["op"] in OPERATORS else ""
-    if limit is None or low is None or claim["verdict"] not in {"accepted", "rejected"}:
-        return ""
-    if claim["verdict"] == "accepted":
-        ceiling, floor = high is not None and high <= limit, low >= limit
-    else:
-        ceiling, floor = low > limit, high is not None and high < limit
-    if ceiling == floor:
-        return ""
-    return "at_most" if ceiling else "at_least"
 
 
 def worst(claims: Sequence[Mapping[str, Any]]) -> list[tuple[Mapping[str, Any], int]]:
@@ -144,12 +77,6 @@ def measure(name: str) -> str:
     return (known and known.title) or name.replace("_", " ")
 
 
-def remedy(name: str | None) -> str:
-    """Return what to do first if that measure missed its objective; empty if its definition doesn't say."""
-    known = _definition(name or "")
-    return known.remedy if known else ""
-
-
 def _definition(name: str) -> Definition | None:
     """Return None for an unknown measure, such as one of another version."""
     from pytest_pveha.judge.registry import MEASURES  # every command loads this file, and few need the judge
@@ -179,21 +106,35 @@ def drawn(campaign: Mapping[str, Any]) -> str:
     return f"--pveha-campaign {campaign['scenarios']} --pveha-seed {campaign['seed']}"
 
 
-def first_finding(reason: str) -> str:
-    """Return the first of a test's findings, which caused the others."""
-    first, *rest = reason.split("; ")
-    return f"{first}; {rest[0]}" if rest and rest[0].startswith("last seen: ") else first
+def capital(text: str) -> str:
+    """Return the text with a capital letter, unless it begins with a name such as ``vm:101`` or ``pve-ha-lrm``."""
+    return text[:1].upper() + text[1:] if text.partition(" ")[0].replace("'", "").isalpha() else text
 
 
-def first_missed(test: Mapping[str, Any]) -> str | None:
-    """Return the measure that the test's first finding is about; None if that finding is about no claim."""
-    finding = first_finding(test["reason"] or "")
-    for claim in test["claims"]:
-        name: str = claim["measure"]
-        heads = tuple(f"{spelled} of {claim['subject']} " for spelled in (name, name.replace("_", " ")))
-        if claim["verdict"] == test["verdict"] and finding.startswith(heads):
-            return name
-    return None
+def named(text: str, names: Mapping[str, str] | None, *, with_ids: bool = True) -> str:
+    """Return the text with the guests' names: ``mail (vm:101)``, or only ``mail``."""
+
+    def name(found: re.Match[str]) -> str:
+        known = (names or {}).get(found[0])
+        return found[0] if not known else f"{known} ({found[0]})" if with_ids else known
+
+    return GUEST.sub(name, text)
+
+
+def told(finding: Mapping[str, Any]) -> str:
+    """Return headline and details of a finding in verdict.json."""
+    return Finding.from_json(finding).text
+
+
+def cause(test: Mapping[str, Any]) -> Mapping[str, Any] | None:
+    """Return the finding that gives the test its verdict, and that caused the others; None if there is none."""
+    counting = (finding for finding in test["findings"] if finding["level"] != "warning")
+    return next((finding for finding in counting if finding["verdict"] == test["verdict"]), None)
+
+
+def alike(finding: Mapping[str, Any]) -> tuple[str, str]:
+    """Return a key that findings share if they differ only in figures, or are missed objectives of one measure."""
+    return finding["code"], "" if "measure" in finding["fields"] else without_numbers(told(finding))
 
 
 def without_numbers(text: str) -> str:

@@ -8,6 +8,7 @@ import pytest
 
 from pytest_pveha.errors import HealFailed, PvehaError
 from pytest_pveha.run.run import Run
+from pytest_pveha.terms.finding import Finding, carried_by
 
 
 @dataclass(frozen=True, slots=True)
@@ -17,6 +18,8 @@ class Ending:
     outcome: str
     error: str | None
     reason: str
+    findings: tuple[Finding, ...] = ()
+    """What the error carries."""
 
     @classmethod
     def of(cls, error: BaseException | None, why: str = "") -> Ending:
@@ -30,7 +33,10 @@ class Ending:
             outcome = "skipped"
         notes = "; ".join(getattr(error, "__notes__", []))
         reason = (outcome == "interrupted" and why) or str(error) or type(error).__name__
-        return cls(outcome, class_name(error), f"{reason} ({notes})" if notes else reason)
+        findings = carried_by(error)
+        if notes:
+            reason, findings = f"{reason} ({notes})", (*findings[:-1], *(last.noting(notes) for last in findings[-1:]))
+        return cls(outcome, class_name(error), reason, findings)
 
 
 def class_name(error: BaseException) -> str:

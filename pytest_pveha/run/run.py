@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import secrets
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -68,6 +68,7 @@ from pytest_pveha.scenario.objectives import Objectives, as_json
 from pytest_pveha.scenario.roles import Cast
 from pytest_pveha.scenario.scenario import Scenario
 from pytest_pveha.sim_client.process import Embedded, start_or_attach
+from pytest_pveha.terms.finding import Finding, carrying, in_words
 
 ARRIVES = 600.0
 """Seconds to wait before the first destructive test for HA services that are moving or starting."""
@@ -301,10 +302,9 @@ class Run:
         wait_for_backups(self.observer, takes, self._permission.left, self.stop_asked)
         self.guard.takes = takes
         first = self._as_before is None
-        shut = [finding for finding in self.gate() if finding.answer.verdict not in ("yes", "not_there")]
-        if shut:
-            what = "; ".join(f"{row.check.title}: {row.answer.saw} ({row.check.advice})" for row in shut)
-            raise PreflightRefused(f"the site isn't ready for faults: {what}")
+        answered = [result for result in self.gate() if result.answer.verdict != "not_there"]
+        if shut := [finding for result in answered for finding in result.findings if finding.counts]:
+            raise carrying(PreflightRefused(f"the site isn't ready for faults: {in_words(shut, len(shut))}"), *shut)
         if first:
             self._look_again()
             places = sorted(self.found.guests.items())
@@ -376,11 +376,12 @@ class Run:
                     )
                     self._found_by_test = replace(found, configuration=left, configured_at=at)
 
-    def end(self, test: str, outcome: str, error: str | None, reason: str) -> None:
+    def end(self, test: str, outcome: str, error: str | None, reason: str, findings: Sequence[Finding] = ()) -> None:
         """Close the test in the journal, and note whether its error ends the run."""
         if self.journal.test == test:
+            found = {"findings": [finding.to_json() for finding in findings]} if findings else {}
             with contextlib.suppress(Unrecorded):  # the run ends for it
-                self.journal.write("test.close", {"outcome": outcome, "error": error, "reason": reason})
+                self.journal.write("test.close", {"outcome": outcome, "error": error, "reason": reason, **found})
             self.journal.test = None
         self._permission.declare(Declared())
         if error == "HealFailed":

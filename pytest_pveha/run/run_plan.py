@@ -13,13 +13,13 @@ class Plan:
     """The tests by id and title, selected or left out, with the reason."""
 
     scope: str
-    selected: list[dict[str, str]]
-    not_selected: list[dict[str, str]] = field(default_factory=list)
-    not_applicable: list[dict[str, str]] = field(default_factory=list)
-    waived: list[dict[str, str]] = field(default_factory=list)
-    unprovable: list[dict[str, str]] = field(default_factory=list)
+    selected: list[dict[str, Any]]
+    not_selected: list[dict[str, Any]] = field(default_factory=list)
+    not_applicable: list[dict[str, Any]] = field(default_factory=list)
+    waived: list[dict[str, Any]] = field(default_factory=list)
+    unprovable: list[dict[str, Any]] = field(default_factory=list)
     """Selected tests that the site can't pass, because it lacks the redundancy that they put to the test."""
-    not_asked: list[dict[str, str]] = field(default_factory=list)
+    not_asked: list[dict[str, Any]] = field(default_factory=list)
     """Tests that only look and were not selected. A run without them is still whole, but leaves questions open."""
     wanted: list[dict[str, Any]] = field(default_factory=list)
     """What there is to prove: by which fault, in which role, of which node or guest."""

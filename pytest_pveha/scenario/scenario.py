@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from typing import Any, TypeVar
 
 from pytest_pveha.clock import SECOND
@@ -21,7 +22,7 @@ from pytest_pveha.inventory import parse_duration
 from pytest_pveha.judge import Measure, violations
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.arbiters import MonWitness
-from pytest_pveha.observe.audits import Audit, Scene, asked, audit
+from pytest_pveha.observe.audits import CLUSTER, Audit, Scene, asked, audit
 from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.copies import RestoredCopy, keep_apart
 from pytest_pveha.observe.fence_paths import survey
@@ -42,11 +43,17 @@ from pytest_pveha.scenario.injection import FaultRequest, Guarding, Injection
 from pytest_pveha.scenario.objectives import WITHOUT_QUORUM, Objective, Objectives
 from pytest_pveha.scenario.site_ceph import need_data_without
 from pytest_pveha.scenario.watch import Watch
+from pytest_pveha.terms.finding import carried_by
 
 CALMLY, CLOSELY = 5.0, 2.0
 """Seconds between two looks while a test lets time pass; the second in a cut whose first seconds count."""
 
 Thing = TypeVar("Thing")
+
+
+def _given(answer: Answer, scene: Scene) -> Answer:
+    del scene
+    return answer
 
 
 class Scenario:
@@ -179,7 +186,8 @@ class Scenario:
             CantTell: nothing usable was seen. An event goes on instead.
         """
         seconds = parse_duration(within)
-        line: dict[str, Any] = {"condition": condition.name, "within": seconds, "low": None, "high": None}
+        line: dict[str, Any] = {"condition": condition.name, "code": condition.code.name, "within": seconds}
+        line |= {"low": None, "high": None}
         if topic:
             line["topic"] = topic
         try:
@@ -188,7 +196,8 @@ class Scenario:
             self._observer.write("expect", {**line, "outcome": "not_there", "saw": error.last_seen})
         except (NotMet, CantTell) as error:
             outcome = "not_met" if isinstance(error, NotMet) else "cant_tell"
-            self._observer.write("expect", {**line, "outcome": outcome, "saw": error.last_seen})
+            findings = [finding.to_json() for finding in carried_by(error)]
+            self._observer.write("expect", {**line, "outcome": outcome, "saw": error.last_seen, "findings": findings})
             if not self._keep_going:
                 raise
         else:
@@ -278,7 +287,7 @@ class Scenario:
 
     def audit(self, one: Audit) -> None:
         """Ask that audit about the time since the test began, and write its answer."""
-        self._write_audit(one.name, asked(one, self._scene()))
+        self._write_audit(one, asked(one, self._scene()))
 
     def check(self, check: Check) -> None:
         """Ask the readiness check, write its answer, and claim that it is yes.
@@ -290,7 +299,7 @@ class Scenario:
             line = {"condition": check.title, "within": 0.0, "low": None, "high": None}
             self._observer.write("expect", {**line, "outcome": "not_there", "saw": answer.saw})
             return
-        self._write_audit(check.name, answer)
+        self._write_audit(check, answer)
         self.claim(violations([check]), none=True)
 
     def confirm(self, what: str, found: object, wanted: object = True) -> None:
@@ -335,8 +344,8 @@ class Scenario:
         """End the time of which claims compare the guests' answers, once there are enough of them."""
         self._watch.time_enough_answers()
 
-    def _write_audit(self, name: str, answer: Answer) -> None:
-        self._observer.write("audit", {"audit": name, "answer": answer.verdict, "saw": answer.saw})
+    def _write_audit(self, asked: Audit | Check, answer: Answer) -> None:
+        self._observer.write("audit", {"audit": asked.name, **answer.to_json(asked.code, asked.title)})
 
     def _scene(self) -> Scene:
         injection = self._injection
@@ -404,8 +413,9 @@ class Scenario:
                     self._watch.catch_up()
                     with suppress(SiteError):  # the audit same_guests says why
                         answers["as_fast"] = self._watch.as_fast(scene.restarted())
+                    known = {one.name: one for one in CLUSTER}
                     for name, answer in answers.items():
-                        self._write_audit(name, answer)
+                        self._write_audit(known.get(name) or Audit(name, name, partial(_given, answer)), answer)
                     self._left_changed = any(
                         name in answers and answers[name].verdict != "yes" for name in ("ready", "configuration")
                     )

@@ -17,6 +17,8 @@ from pytest_pveha.scenario.events import EVENTS, Event
 from pytest_pveha.scenario.roles import LED
 from pytest_pveha.selection.needs import not_applicable, unprovable
 from pytest_pveha.selection.waivers import waives
+from pytest_pveha.terms import left_out
+from pytest_pveha.terms.finding import Finding
 
 FIXTURES = frozenset({"pytest_pveha.hooks.fixtures", "pytest_pveha.hooks.released_fixtures"})
 """The modules of our fixtures. A test that uses one of these fixtures is a suite test."""
@@ -119,18 +121,17 @@ class SuiteTest:
         return unprovable(self.item, self._inventory)
 
     @cached_property
-    def waived(self) -> str | None:
+    def waived(self) -> Finding | None:
         """Why the test is waived today, by whom, and until when; None if it counts."""
         today = LiveClock().utc().date()
         for waiver in self._inventory.model.waivers:
             if waives(waiver, self.id) and today <= waiver.expires:
-                return f"{waiver.reason} ({waiver.owner}, until {waiver.expires.isoformat()})"
+                return left_out.WAIVED(why=waiver.reason, owner=waiver.owner, until=waiver.expires.isoformat())
         return None
 
-    def row(self, reason: str | None = None) -> dict[str, str]:
-        """Return the test as the journal lists it."""
-        row = {"id": self.id, "title": self.title}
-        return row if reason is None else {**row, "reason": reason}
+    def row(self, why: Finding | None = None) -> dict[str, Any]:
+        """Return the test as the journal lists it, with the reason if it is left out."""
+        return {"id": self.id, "title": self.title} if why is None else left_out.row(self.id, self.title, why)
 
 
 def suite_test(item: pytest.Item) -> SuiteTest | None:

@@ -15,7 +15,7 @@ from cli_kit import Done, Shell
 from test_init import INSIDE, Somebody, typed, undescribed
 
 from pytest_pveha.record.journal import read
-from pytest_pveha.report.words import length
+from pytest_pveha.terms.durations import length
 
 NODES = ["ash", "birch", "cedar", "elm", "fir"]
 GUESTS = [

@@ -18,9 +18,10 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from pytest_pveha.judge.verdict import UNCOUNTED, judge
+from pytest_pveha.judge.verdict import judge
 from pytest_pveha.record.journal import Line, read
 from pytest_pveha.sim.defects import DEFECTS
+from pytest_pveha.terms.verdicts import UNCOUNTED
 
 HERE = Path(__file__).parent
 SUFFIX = ".jsonl.xz"
@@ -82,6 +83,7 @@ def results(verdict: Mapping[str, Any]) -> Iterator[str]:
     """Yield the verdicts, codes and figures of a verdict.json as lines. They have no sentence, so wording is free."""
     yield f"verdict: {verdict['verdict']}"
     yield f"gate: {verdict['gate']['verdict']}"
+    yield from (line for test in verdict["tests"] if test["id"] == "gate" for line in _findings(test))
     yield f"tests: {_counted(test['verdict'] for test in verdict['tests'])}"
     yield f"questions: {_counted(row['verdict'] for row in verdict['requirements'])}"
     yield f"coverage: {_counted(cell['here'] or 'untested' for cell in verdict['coverage']['cells'])}"
@@ -92,6 +94,13 @@ def results(verdict: Mapping[str, Any]) -> Iterator[str]:
         if test["verdict"] not in UNCOUNTED and test["id"] != "gate":
             yield f"{test['id'].rpartition('::')[2]}: {test['verdict']}"
             yield from (f"  {line}" for line in _figures(test))
+            yield from _findings(test)
+
+
+def _findings(test: Mapping[str, Any]) -> Iterator[str]:
+    """Yield level, code and subject of a test's findings."""
+    found = (f"  {one['level']} {one['code']} {one['subject']}".rstrip() for one in test["findings"])
+    yield from dict.fromkeys(found)
 
 
 def _figures(test: Mapping[str, Any]) -> Iterator[str]:

@@ -13,7 +13,7 @@ from pytest_pveha.faults.catalogue import FAULTS, Faults
 from pytest_pveha.hooks import fixtures, released_fixtures
 from pytest_pveha.hooks.conclusion import REGRESSION, UNRECORDED
 from pytest_pveha.inventory import load
-from pytest_pveha.judge.verdict import UNCOUNTED, WORST_FIRST, exit_code
+from pytest_pveha.judge.verdict import exit_code
 from pytest_pveha.observe.news import HEADLINES
 from pytest_pveha.plugin import SCOPES
 from pytest_pveha.run.plan import PlanScene, Resident, Subject, plan
@@ -25,6 +25,7 @@ from pytest_pveha.scenario.site_guests import SiteGuests
 from pytest_pveha.scenario.site_nodes import SiteNodes
 from pytest_pveha.scenario.site_ring import SiteRing
 from pytest_pveha.selection import needs
+from pytest_pveha.terms.verdicts import UNCOUNTED, WORST_FIRST
 
 ROOT = Path(__file__).parents[2]
 REFERENCE = ROOT / "docs" / "reference"

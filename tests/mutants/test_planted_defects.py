@@ -111,7 +111,7 @@ def test_the_defect_is_caught_and_named(name: str) -> None:
     defect, catch = CATCHES[name]
     with whole_run.place() as here:
         outcome = play(here, [defect], [catch])
-        assert_caught(outcome, catch, catch.cause)
+        assert_caught(outcome, catch)
         assert_ended_as_it_must(outcome, catch.verdict)
         if catch.verdict == "dirty":
             assert len(here.open_runs()) == 1
@@ -127,8 +127,7 @@ def test_defects_of_one_site_are_each_named(names: tuple[str, ...]) -> None:
     with whole_run.place() as here:
         outcome = play(here, [CATCHES[name][0] for name in names], catches)
         for catch in catches:
-            # what a check found first may be another defect
-            assert_caught(outcome, catch, catch.cause.replace(": ", ": (.*; )?"))
+            assert_caught(outcome, catch)
         verdicts = {catch.verdict for catch in catches}
         assert_ended_as_it_must(outcome, "rejected" if "rejected" in verdicts else verdicts.pop())
         assert_left_whole(outcome, here)
@@ -143,13 +142,13 @@ def play(here: Place, defects: list[str], catches: list[Catch]) -> Outcome:
     return whole_run.run(inventory, here, "-m", "destructive or readiness", *more, suites=Path(first))
 
 
-def assert_caught(outcome: Outcome, catch: Catch, cause: str) -> None:
+def assert_caught(outcome: Outcome, catch: Catch) -> None:
     """The test has that verdict, and tells the cause everywhere."""
     caught = [test for test in outcome.verdict["tests"] if catch.test in (test["id"], test["id"].partition("[")[0])]
     assert caught, outcome.output
     for test in caught:
         assert test["verdict"] == catch.verdict, test["reason"]
-        assert re.search(cause, test["reason"]), (cause, test["reason"])
+        assert catch.found_in(test), (catch, test["findings"])
         assert_said_everywhere(outcome, test)
 
 
@@ -188,8 +187,8 @@ def assert_left_whole(outcome: Outcome, here: Place, spoilt: str = "") -> None:
 
 
 def test_every_defect_says_what_it_looks_like() -> None:
-    """What a suite must catch has a cause to look for, on a site that there is; no site outlives its last defect."""
-    assert all(catch.cause for _, catch in CATCHES.values())
+    """What a suite must catch has a code to look for, on a site that there is; no site outlives its last defect."""
+    assert all(catch.rule or (catch.finds and not catch.cause) for _, catch in CATCHES.values())
     assert {catch.site for _, catch in CATCHES.values()} == SITES.keys()
 
 

@@ -58,8 +58,7 @@ def test_what_is_wrong_after_the_return_rejects_the_test() -> None:
     test = played(*AFTER_RETURN).test("other-1")
     assert test["verdict"] == "rejected"
     for name in AFTER_RETURN:
-        cause = DEFECTS[name].catches[0].cause
-        assert re.search(cause.replace("harm: ", "harm: .*"), test["reason"]), name
+        assert DEFECTS[name].catches[0].found_in(test), name
 
 
 @pytest.mark.slow

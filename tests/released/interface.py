@@ -60,9 +60,10 @@ def interface(config: pytest.Config) -> Interface:
 def tables() -> Interface:
     """The words that the journal, the consent, the marks and the exit codes know."""
     from pytest_pveha.faults.catalogue import FAULTS
-    from pytest_pveha.judge.verdict import UNCOUNTED, WORST_FIRST, exit_code
+    from pytest_pveha.judge.verdict import exit_code
     from pytest_pveha.observe.news import HEADLINES
     from pytest_pveha.record.kinds import FIELDS
+    from pytest_pveha.terms.verdicts import UNCOUNTED, WORST_FIRST
 
     return {
         "faults": {kind.kind: kind.family for kind in FAULTS.values()},

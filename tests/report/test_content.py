@@ -7,9 +7,10 @@ from typing import Any
 import pytest
 from made_runs import made_run
 
-from pytest_pveha.report import figures, scenarios, words
+from pytest_pveha.report import margins, scenarios
 from pytest_pveha.report.findings import Problem, findings
 from pytest_pveha.report.html import render
+from pytest_pveha.terms import durations, figures
 
 
 def claim(value: float | None, objective: float | None, **more: Any) -> dict[str, Any]:
@@ -36,7 +37,7 @@ def found(**changes: Any) -> list[Problem]:
 )
 def test_durations_are_as_precise_as_people_read_them(seconds: float, text: str) -> None:
     """Tenths of a second up to two minutes, then seconds, and from an hour on minutes."""
-    assert words.duration(seconds) == text
+    assert durations.duration(seconds) == text
 
 
 @pytest.mark.parametrize(
@@ -88,18 +89,18 @@ def test_the_tightest_margin_is_the_one_nearest_to_its_objective() -> None:
     """The greatest share of an objective counts; a count has no share, and what failed comes before all."""
     near, far = claim(290, 300), claim(1.1, 1.5, unit="times")
     moved = claim(1, 1, unit="count")
-    assert figures.tightest([far, near, moved]) is near
-    assert figures.tightest([moved]) is None
+    assert margins.tightest([far, near, moved]) is near
+    assert margins.tightest([moved]) is None
     failed = claim(301, 300, verdict="rejected")
     endless = claim(None, 300, low=600, verdict="rejected", censored=True)
-    assert figures.tightest([near, failed]) is failed
-    assert figures.tightest([failed, endless]) is endless
+    assert margins.tightest([near, failed]) is failed
+    assert margins.tightest([failed, endless]) is endless
 
 
 def test_a_margin_counts_what_the_error_bounds_allow() -> None:
     """The bound that is nearer to the objective counts, for a ceiling and for a floor."""
-    assert figures.used(claim(100, 200, low=50, high=150)) == 0.75
-    assert figures.used(claim(100, 40, low=80, high=120, op="at_least")) == 0.5
+    assert margins.used(claim(100, 200, low=50, high=150)) == 0.75
+    assert margins.used(claim(100, 40, low=80, high=120, op="at_least")) == 0.5
 
 
 def test_the_runs_of_a_scenario_share_a_row() -> None:

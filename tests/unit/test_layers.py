@@ -10,7 +10,7 @@ import pytest
 
 PACKAGE = Path(__file__).parents[2] / "pytest_pveha"
 
-EVERYBODY = {"errors", "clock", "extensions", "whole_files"}
+EVERYBODY = {"errors", "clock", "extensions", "whole_files", "terms"}
 """What every part may import; ``clock`` itself needs errors alone."""
 
 FIELD = {"inventory", "handles", "observe", "record"}
@@ -25,6 +25,7 @@ ALLOWED: dict[str, set[str]] = {
     "clock": set(),
     "extensions": set(),
     "whole_files": set(),
+    "terms": set(),
     "inventory": set(),
     "wire": {"inventory"},
     "handles": {"inventory", "wire"},

@@ -47,7 +47,7 @@ def judge_unserved(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
 @Definition(
     judge_unserved,
     "s",
-    above="placement groups served no data for longer than peering takes, so disks hung",
+    above="Ceph served no data from some placement groups for {value}, so disks hung (objective: {objective})",
     remedy="Check size and min_size of the pools, their failure domain, and osd_heartbeat_grace",
 )
 def unserved() -> Measure:
@@ -82,7 +82,7 @@ def judge_silent_health(test: TestFacts, subject: str, params: Mapping[str, Any]
 @Definition(
     judge_silent_health,
     "s",
-    above="Ceph's health status didn't show the outage",
+    above="Ceph's health status didn't show the outage for {value} (objective: {objective})",
     remedy="Look for muted warnings with “ceph health detail”, and check that a manager runs",
 )
 def silent_health() -> Measure:
@@ -113,7 +113,7 @@ def judge_unreadable_data(test: TestFacts, subject: str, params: Mapping[str, An
 @Definition(
     judge_unreadable_data,
     "count",
-    above="data could not be read, or not be relied on",
+    above="{value} of Ceph's placement groups had data that could not be read, or not be relied on",
     remedy="Find the placement groups with “ceph health detail”, and repair them before anything else",
 )
 def unreadable_data() -> Measure:
@@ -132,7 +132,7 @@ def judge_full_ratios(test: TestFacts, subject: str, params: Mapping[str, Any]) 
 @Definition(
     judge_full_ratios,
     "count",
-    above="a ratio was passed at which Ceph takes no more writes, or stops its rebuild",
+    above="{subject} became so full that it takes no more writes, or stops its rebuild",
     remedy="Add OSDs or remove data, until Ceph has room to lose its largest host",
 )
 def full_ratios() -> Measure:
@@ -162,7 +162,7 @@ def judge_flaps(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Mea
 @Definition(
     judge_flaps,
     "count",
-    above="an OSD was lost again and again, and each time its placement groups stood still",
+    above="{subject} lost OSDs that should have stayed up, and their placement groups stalled each time",
     remedy="Read the OSD's log, and check its disk and Ceph's networks",
 )
 def flaps(meant: Iterable[HasId] = ()) -> Measure:
@@ -184,7 +184,7 @@ def judge_rebuilt(test: TestFacts, subject: str, params: Mapping[str, Any]) -> M
 @Definition(
     judge_rebuilt,
     "count",
-    above="copies are still missing",
+    above="{value} of Ceph's placement groups still lack copies",
     remedy="Check with “ceph status” what holds the recovery up: flags, full OSDs or too few hosts",
 )
 def rebuilt(why_not: str) -> Measure:

@@ -64,7 +64,7 @@ def _earliest_effect(test: TestFacts, subject: str, low: int) -> int:
 @Definition(
     judge_recovery_time,
     "s",
-    above="its application answered too late",
+    above="{subject} responded again only after {value} (objective: {objective})",
     remedy="Look up the longest phase in the test's details: fencing, the guest's start, or its application",
 )
 def recovery_time(guests: Iterable[HasSid]) -> Measure:
@@ -272,8 +272,9 @@ def _by_people(test: TestFacts, sid: str, outage: Outage) -> bool:
 @Definition(
     judge_downtime,
     "s",
-    above="its application was away too long",
-    below="it was to be away all the time, so the fault did not reach it, or something undid it",
+    above="{subject} was down for {value} (objective: {objective})",
+    below="{subject} was down for only {value}, so the fault didn't reach it, or something undid it (expected: "
+    "{objective})",
     without_proxmox=True,
     remedy="Look up in the test's time line when the guest was away, and read its tasks and log for that time",
 )

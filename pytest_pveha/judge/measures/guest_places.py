@@ -48,7 +48,7 @@ def judge_not_moved(test: TestFacts, subject: str, params: Params) -> Measured:
 @Definition(
     judge_not_moved,
     "count",
-    above="not met by policy {policy}, it did not move before its node went down",
+    above="{subject} was not migrated before {node} went down (shutdown policy: {policy})",
     title="guest that did not move",
     remedy="Check ha.shutdown_policy in the datacenter options, and read the guest's migration task",
 )
@@ -72,7 +72,7 @@ def judge_time_after_return(test: TestFacts, subject: str, params: Params) -> Me
 @Definition(
     judge_time_after_return,
     "s",
-    above="its node was back, and its application answered too late",
+    above="{subject} responded only {value} after {node} was back (objective: {objective})",
     remedy="Check the guest's start order and delay, and how long its application takes to start",
 )
 def time_after_return(guests: Iterable[HasSid], victim: HasName) -> Measure:
@@ -93,7 +93,7 @@ def judge_time_away(test: TestFacts, subject: str, params: Params) -> Measured:
 @Definition(
     judge_time_away,
     "s",
-    above="its node was not emptied in time",
+    above="{subject} took {value} to leave {node} (objective: {objective})",
     title="time until away",
     remedy="Read the migration tasks, and check the migration network and max_workers",
 )
@@ -114,7 +114,7 @@ def judge_time_home(test: TestFacts, subject: str, params: Params) -> Measured:
 @Definition(
     judge_time_home,
     "s",
-    above="it came home too late",
+    above="{subject} took {value} to return to {node} (objective: {objective})",
     title="time until home",
     remedy="Read the migration tasks, and check the guest's HA rule and its failback setting",
 )
@@ -139,7 +139,7 @@ def judge_time_to_leave(test: TestFacts, subject: str, params: Params) -> Measur
 @Definition(
     judge_time_to_leave,
     "s",
-    above="maintenance was over, and HA kept the node in it",
+    above="HA kept {node} in maintenance for {value} after it was switched off (objective: {objective})",
     title="time to leave maintenance",
     remedy="Read the logs of pve-ha-crm and of the node's pve-ha-lrm",
 )
@@ -172,7 +172,7 @@ def judge_moves(test: TestFacts, subject: str, params: Params) -> Measured:
 @Definition(
     judge_moves,
     "count",
-    above="HA moved it back and forth",
+    above="HA moved {subject} {value} times after the node's return (objective: {objective})",
     title="moves after the return",
     remedy="Check the guest's HA rules for conflicts, and read the log of pve-ha-crm",
 )
@@ -197,7 +197,7 @@ def judge_misplaced(test: TestFacts, subject: str, params: Params) -> Measured:
 @Definition(
     judge_misplaced,
     "count",
-    above="it is not where its HA rule wants it",
+    above="{subject} is not where its HA rule wants it",
     title="guest not where its rule wants it",
     remedy="Check the guest's HA rule and its failback setting",
 )
@@ -232,7 +232,7 @@ def judge_parted(test: TestFacts, subject: str, params: Params) -> Measured:
 @Definition(
     judge_parted,
     "count",
-    above="guests that an HA rule keeps on one node are on several",
+    above="HA spread {value} of the groups that a rule keeps together over several nodes",
     remedy="Check the resource affinity rule, and that one node can run all its guests",
 )
 def parted(homes: HasGroups) -> Measure:

@@ -40,7 +40,7 @@ def judge_collateral_resets(test: TestFacts, subject: str, params: Mapping[str, 
 @Definition(
     judge_collateral_resets,
     "count",
-    above="a node that was not meant to die was reset",
+    above="{value} of the nodes that should have stayed up were reset",
     title="other nodes reset",
     without_proxmox=True,
     remedy="Read the other node's journal from before its reset, above all corosync and watchdog-mux",
@@ -66,6 +66,7 @@ def judge_violations(test: TestFacts, subject: str, params: Mapping[str, Any]) -
 @Definition(
     judge_violations,
     "count",
+    above="{value} of the checks failed",
     title="harm found by audits",
     without_proxmox=True,
     remedy="Read what each audit found in the test's details",

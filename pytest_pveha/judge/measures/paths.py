@@ -37,7 +37,7 @@ def judge_fence_path_time(test: TestFacts, subject: str, params: Mapping[str, An
 @Definition(
     judge_fence_path_time,
     "s",
-    above="a node that must be fenced is not fenced in time from there",
+    above="a BMC took {value} to answer another node, which would delay fencing (objective: {objective})",
     without_proxmox=True,
     remedy="Check the route from that node to the BMC, and restart the BMC if it is slow from everywhere",
 )
@@ -60,7 +60,7 @@ def judge_broken_paths(test: TestFacts, subject: str, params: Mapping[str, Any])
 @Definition(
     judge_broken_paths,
     "count",
-    above="from there that node could not be fenced",
+    above="{value} of the paths from a node to another node's BMC don't work, so that node couldn't fence it",
     without_proxmox=True,
     remedy="Check the route from that node to the BMC, and that the BMC's user may switch power",
 )
@@ -78,7 +78,7 @@ def judge_wrong_machines(test: TestFacts, subject: str, params: Mapping[str, Any
 @Definition(
     judge_wrong_machines,
     "count",
-    above="fencing from there would hit another machine",
+    above="{value} of the paths to a BMC lead to the wrong machine, which fencing would hit",
     without_proxmox=True,
     remedy="Correct the BMC's address in the inventory, or remove the duplicate address from the network",
 )

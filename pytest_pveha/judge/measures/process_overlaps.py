@@ -54,7 +54,7 @@ def judge_overlaps(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
 @Definition(
     judge_overlaps,
     "count",
-    above="it ran on two nodes at the same time",
+    above="{subject} ran on two nodes at the same time",
     without_proxmox=True,
     remedy="Check the guest's disks for damage, and find out why its old node wasn't reset in time",
 )

@@ -37,7 +37,7 @@ def judge_both_quorate(test: TestFacts, subject: str, params: Mapping[str, Any])
 @Definition(
     judge_both_quorate,
     "s",
-    above="both sides of the cut called themselves quorate for longer than a membership takes",
+    above="both sides of the cut were quorate for {value} (objective: {objective})",
     without_proxmox=True,
     remedy="Compare the votes and timeouts in corosync.conf on all nodes, and remove two_node where it doesn't belong",
 )
@@ -96,7 +96,7 @@ def judge_time_to_quorum(test: TestFacts, subject: str, params: Mapping[str, Any
 @Definition(
     judge_time_to_quorum,
     "s",
-    above="the nodes were reset, or could hear each other again, and were without quorum for too long",
+    above="the nodes took {value} to regain quorum (objective: {objective})",
     remedy="Read corosync's log, and check its links with “corosync-cfgtool -s”",
 )
 def time_to_quorum(nodes: Iterable[HasName]) -> Measure:
@@ -131,7 +131,7 @@ def judge_membership_changes(test: TestFacts, subject: str, params: Mapping[str,
 @Definition(
     judge_membership_changes,
     "count",
-    above="the cluster lost members that it was to keep",
+    above="{value} of the nodes lost members that they should have kept",
     without_proxmox=True,
     remedy="Check with “corosync-cfgtool -s” that every link works, and that the links share no card or switch",
 )
@@ -152,8 +152,8 @@ def judge_quorum_losses(test: TestFacts, subject: str, params: Mapping[str, Any]
 @Definition(
     judge_quorum_losses,
     "count",
-    above="nodes lost quorum that were to keep it",
-    below="nodes kept quorum that were to lose it",
+    above="{value} of the nodes lost quorum, and should have kept it",
+    below="only {value} of the nodes lost quorum (expected: {objective})",
     without_proxmox=True,
     remedy="Check the votes with “pvecm status”, including those of the quorum device",
 )
@@ -180,7 +180,7 @@ def judge_rejoins(test: TestFacts, subject: str, params: Mapping[str, Any]) -> M
 @Definition(
     judge_rejoins,
     "count",
-    above="a node came back and was lost again",
+    above="a node regained quorum {value} times, so it was lost again after its return",
     without_proxmox=True,
     remedy="Check corosync's links for packet loss and for other traffic",
 )
@@ -221,7 +221,8 @@ def judge_arbiters_apart(test: TestFacts, subject: str, params: Mapping[str, Any
 @Definition(
     judge_arbiters_apart,
     "s",
-    above="corosync and Ceph chose different rooms: guests ran, for so long, where they had no data",
+    above="corosync and Ceph chose different rooms, so guests ran without their data for {value} (objective: "
+    "{objective})",
     remedy="Put the quorum device and Ceph's tiebreaker monitor in the same third location",
 )
 def arbiters_apart(one: Iterable[HasName], other: Iterable[HasName], mons: Iterable[HasName]) -> Measure:

@@ -76,7 +76,8 @@ def judge_reset_after(test: TestFacts, subject: str, params: Mapping[str, Any]) 
 @Definition(
     judge_reset_after,
     "s",
-    above="its watchdog fired too late, so its guests could run twice",
+    above="the watchdog of {subject} fired only {value} after the fault, so its guests could run twice (objective: "
+    "{objective})",
     title="reset after the fault",
     remark=which_watchdog,
     remedy="Check which watchdog the node uses (/etc/default/pve-ha-manager), and its timeout",
@@ -105,7 +106,8 @@ def judge_reset_after_last_feed(test: TestFacts, subject: str, params: Mapping[s
 @Definition(
     judge_reset_after_last_feed,
     "s",
-    above="its watchdog fired too late, so its guests could run twice",
+    above="the watchdog of {subject} fired only {value} after its last feed, so its guests could run twice "
+    "(objective: {objective})",
     title="reset after the last feed of its watchdog",
     remark=which_watchdog,
     remedy="Check which watchdog the node uses (/etc/default/pve-ha-manager), and its timeout",
@@ -146,7 +148,8 @@ def judge_starved_for(test: TestFacts, subject: str, params: Mapping[str, Any]) 
 @Definition(
     judge_starved_for,
     "s",
-    below="a node was reset sooner than its watchdog allows, by something that does not wait for quorum",
+    below="a node was reset only {value} after the last feed of its watchdog, by something that doesn't wait for "
+    "quorum (expected: {objective})",
     remedy="Look for a second watchdog or another program that resets the node",
 )
 def starved_for(nodes: Iterable[HasName]) -> Measure:
@@ -197,7 +200,7 @@ def judge_last_reset(test: TestFacts, subject: str, params: Mapping[str, Any]) -
 @Definition(
     judge_last_reset,
     "s",
-    above="a node without quorum went on for too long",
+    above="a node without quorum kept running for {value} (objective: {objective})",
     remedy="Check the watchdog of the node that was reset last",
 )
 def last_reset(nodes: Iterable[HasName]) -> Measure:
@@ -225,7 +228,7 @@ def judge_sides_reset(test: TestFacts, subject: str, params: Mapping[str, Any]) 
 @Definition(
     judge_sides_reset,
     "count",
-    above="nodes were reset on both sides of the cut",
+    above="nodes were reset on {value} sides of the cut (objective: {objective})",
     remedy="Check the votes of both sides, and that both reach the quorum device",
 )
 def sides_reset(one: Iterable[HasName], other: Iterable[HasName]) -> Measure:
@@ -258,7 +261,7 @@ def judge_power_spread(test: TestFacts, subject: str, params: Mapping[str, Any])
 @Definition(
     judge_power_spread,
     "s",
-    above="the nodes did not lose power at once, so it was no loss of a room",
+    above="the nodes lost power {value} apart, so this was no loss of a whole room (objective: {objective})",
     remedy="Check why a BMC was slow, and repeat the test",
 )
 def power_spread(nodes: Iterable[HasName]) -> Measure:

@@ -48,7 +48,7 @@ def judge_restore_time(test: TestFacts, subject: str, params: Mapping[str, Any])
 @Definition(
     judge_restore_time,
     "s",
-    above="restoring this guest takes too long",
+    above="restoring {subject} took {value} (objective: {objective})",
     remedy="Check the speed of the backup server, its network and the target storage, or use a live restore",
 )
 def restore_time(guest: HasSid, until: Iterable[HasName]) -> Measure:
@@ -86,7 +86,8 @@ def judge_backup_age(test: TestFacts, subject: str, params: Mapping[str, Any]) -
 @Definition(
     judge_backup_age,
     "s",
-    above="a restore would lose all work since then",
+    above="the newest backup of {subject} was {value} old, and a restore would lose all work since then "
+    "(objective: {objective})",
     remedy="Read the log of the last backup job, and run the job more often",
 )
 def backup_age(guests: Iterable[HasSid]) -> Measure:

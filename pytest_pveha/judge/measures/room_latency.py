@@ -53,7 +53,7 @@ def judge_round_trip(test: TestFacts, subject: str, params: Mapping[str, Any]) -
 @Definition(
     judge_round_trip,
     "ms",
-    above="the rooms are too far apart for corosync, or their link is busy",
+    above="a round trip between the rooms takes {value}, which is too long for corosync (objective: {objective})",
     remedy="Give corosync a link of its own, or a shorter path between the rooms",
 )
 def round_trip(ways: Iterable[Way]) -> Measure:
@@ -84,7 +84,7 @@ def judge_jitter(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Me
 @Definition(
     judge_jitter,
     "ms",
-    above="the latency between the rooms varies, which harms corosync more than a high one",
+    above="the latency between the rooms varies by {value}, which harms corosync (objective: {objective})",
     remedy="Give corosync a link of its own, or priority on the shared one",
 )
 def jitter(ways: Iterable[Way]) -> Measure:
@@ -109,7 +109,8 @@ def judge_packet_loss(test: TestFacts, subject: str, params: Mapping[str, Any]) 
 @Definition(
     judge_packet_loss,
     "%",
-    above="the way between the rooms loses packets, and each loss delays the ring",
+    above="the link between the rooms loses {value} of its packets, and each loss delays corosync (objective: "
+    "{objective})",
     remedy="Look for errors and drops on the ports between the rooms",
 )
 def packet_loss(ways: Iterable[Way]) -> Measure:
@@ -138,7 +139,7 @@ def judge_ring_latency(test: TestFacts, subject: str, params: Mapping[str, Any])
 @Definition(
     judge_ring_latency,
     "ms",
-    above="corosync itself measures a way that is too long for it",
+    above="corosync itself measures a round trip of {value} (objective: {objective})",
     remedy="Give corosync a link of its own, or a shorter path between the rooms",
 )
 def ring_latency(ways: Iterable[Way]) -> Measure:

@@ -78,7 +78,7 @@ def judge_answer_slowdown(test: TestFacts, subject: str, params: Mapping[str, An
 @Definition(
     judge_answer_slowdown,
     "times",
-    above="it answers again, and takes longer than before: its node or network is slower, or full",
+    above="{subject} takes {value} as long to respond as before the fault (objective: {objective})",
     remedy="Check the CPU, memory and network load of the guest's node",
 )
 def answer_slowdown(guests: Iterable[HasProbes]) -> Measure:

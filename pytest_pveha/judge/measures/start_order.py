@@ -43,7 +43,8 @@ def judge_recovery_in_turn(test: TestFacts, subject: str, params: Mapping[str, A
 @Definition(
     judge_recovery_in_turn,
     "s",
-    above="its application answered too late: it was recovered, and had to wait for its turn to start",
+    above="{subject} had to wait for its turn to start, and responded again only after {value} (objective: "
+    "{objective})",
     remedy="Raise max_workers in the datacenter options, or spread the guests over more nodes",
 )
 def recovery_in_turn(guests: Iterable[HasSid], *victims: HasName) -> Measure:

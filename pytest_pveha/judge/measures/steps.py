@@ -35,7 +35,7 @@ def judge_unconfirmed_steps(test: TestFacts, subject: str, params: Mapping[str, 
 @Definition(
     judge_unconfirmed_steps,
     "count",
-    above="the runbook was not followed to its end",
+    above="nobody confirmed {value} of the runbook's steps",
     remedy="Go through the open steps with the operators, and correct the runbook",
 )
 def unconfirmed_steps(steps: Iterable[str]) -> Measure:

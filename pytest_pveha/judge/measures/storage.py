@@ -32,7 +32,7 @@ def judge_lost_span(test: TestFacts, subject: str, params: Params) -> Measured:
 @Definition(
     judge_lost_span,
     "s",
-    above="what it wrote since its last replication is gone, and that is more than its tier allows",
+    above="{subject} lost the {value} of writes since its last replication (objective: {objective})",
     title="what was written since its replica, lost",
     remedy="Replicate the guest more often, or move it to shared storage",
 )
@@ -56,7 +56,8 @@ def judge_worst_lost_span(test: TestFacts, subject: str, params: Params) -> Meas
 @Definition(
     judge_worst_lost_span,
     "s",
-    above="a failure just before a replication ends loses more than its tier allows",
+    above="{subject} would lose {value} of writes if its node failed just before a replication ends (objective: "
+    "{objective})",
     title="worst-case data loss",
     remedy="Replicate the guest more often, or move it to shared storage",
 )
@@ -79,7 +80,8 @@ def judge_older_than_told(test: TestFacts, subject: str, params: Params) -> Meas
 @Definition(
     judge_older_than_told,
     "s",
-    above="the copy it started from is older than its replication job said",
+    above="{subject} started from a replica that was {value} older than its replication job said (objective: "
+    "{objective})",
     title="replica older than its job said",
     remedy="Compare the snapshots on both nodes, and read the replication job's log",
 )
@@ -115,7 +117,7 @@ def judge_failed_requests(test: TestFacts, subject: str, params: Params) -> Meas
 @Definition(
     judge_failed_requests,
     "count",
-    above="its disk gave it errors, so it may have gone read-only",
+    above="{value} of the disk requests of {subject} failed, so it may have gone read-only",
     title="failed requests to its disks",
     remedy="Let the storage client wait longer: hard NFS mounts, longer iSCSI timeouts, or multipath queueing",
 )
@@ -141,7 +143,7 @@ def judge_restarts(test: TestFacts, subject: str, params: Params) -> Measured:
 @Definition(
     judge_restarts,
     "count",
-    above="it was started anew, though its node lived",
+    above="{subject} was restarted, though its node stayed up",
     title="restarts of its process",
     remedy="Read the guest's tasks and its node's journal to see what ended it",
 )
@@ -160,7 +162,7 @@ def judge_ha_acts(test: TestFacts, subject: str, params: Params) -> Measured:
 @Definition(
     judge_ha_acts,
     "count",
-    above="HA acted on it, though nothing was wrong with its node",
+    above="HA acted on {subject}, though nothing was wrong with its node",
     title="acts of HA",
     remedy="Read the logs of pve-ha-crm and pve-ha-lrm to see why HA acted",
 )

@@ -61,7 +61,8 @@ def judge_not_before_death(test: TestFacts, subject: str, params: Mapping[str, A
 @Definition(
     judge_not_before_death,
     "s",
-    below="it was started elsewhere before its dead node's watchdog could have fired, so both could run",
+    below="{subject} was started elsewhere before the watchdog of {node} could have fired, so it could run twice "
+    "(margin: {value})",
     title="start after the victim's death",
     remedy="Check the nodes' clocks and the versions of pve-ha-manager, and read the log of pve-ha-crm",
 )
@@ -116,7 +117,7 @@ def judge_start_after_death(test: TestFacts, subject: str, params: Mapping[str, 
 @Definition(
     judge_start_after_death,
     "s",
-    below="it was started elsewhere while its node still lived",
+    below="{subject} was started elsewhere while its node was still running (margin: {value})",
     remedy="Check the guest's disks for damage, and the watchdog of its old node",
 )
 def start_after_death(guests: Iterable[HasSid], at: HasHomes) -> Measure:
@@ -149,7 +150,8 @@ def judge_half_alive(test: TestFacts, subject: str, params: Mapping[str, Any]) -
 @Definition(
     judge_half_alive,
     "count",
-    above="a guest was started elsewhere while its old node still lived, so it may have run twice",
+    above="{value} of the guests of {subject} were started elsewhere while it was still running, so they may have "
+    "run twice",
     title="guests started elsewhere before its death",
     remedy="Check the guests' disks for damage, and give the node a hardware watchdog",
 )
@@ -188,7 +190,8 @@ def judge_fence_margin(test: TestFacts, subject: str, params: Mapping[str, Any])
 @Definition(
     judge_fence_margin,
     "s",
-    below="a node that was cut off died too close to the moment at which others take over its guests",
+    below="an isolated node was reset only {value} before other nodes may take over its guests (objective: "
+    "{objective})",
     remedy="Check the node's watchdog, and that corosync's token and consensus timeouts aren't too long",
 )
 def fence_margin(at: HasHomes) -> Measure:
@@ -221,7 +224,7 @@ def judge_fences(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Me
 @Definition(
     judge_fences,
     "count",
-    above="a node was fenced that should have stayed up",
+    above="HA fenced {value} of the nodes that should have stayed up",
     title="nodes fenced",
     remedy="Read the log of pve-ha-crm, and check the corosync links of the fenced node",
 )

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from pytest_pveha.errors import Inconclusive
-from pytest_pveha.judge.expected import each_once, in_words
+from pytest_pveha.judge import recorded
 from pytest_pveha.judge.measured import Measured, counted
 from pytest_pveha.judge.records import TestFacts, text
 from pytest_pveha.judge.registry import Definition, Measure
@@ -25,11 +25,11 @@ def judge_unmet(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Mea
         raise Inconclusive(f"nothing was expected about {subject}")
     unmet = [row for row in rows if row.get("outcome") == "not_met"]
     untold = [row for row in rows if row.get("outcome") not in ("met", "not_met", "not_there")]
-    about = "; ".join(in_words(row) for row in each_once(unmet + untold))
-    return replace(counted(len(unmet), len(unmet) + len(untold)), about=about)
+    findings = [finding for row in unmet + untold for finding in recorded.of_expectation(row)]
+    return replace(counted(len(unmet), len(unmet) + len(untold)), findings=tuple(findings))
 
 
-@Definition(judge_unmet, "count", title="unmet expectations", without_proxmox=True, details_suffice=True)
+@Definition(judge_unmet, "count", title="unmet expectations", without_proxmox=True)
 def unmet(topic: str) -> Measure:
     """How many of the event's expectations about this topic were not met."""
     return Measure(subject=topic)

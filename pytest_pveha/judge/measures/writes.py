@@ -160,8 +160,7 @@ def judge_lost_writes(test: TestFacts, subject: str, params: Mapping[str, Any]) 
 @Definition(
     judge_lost_writes,
     "count",
-    above="writes that the guest had been told are on the disk are gone: they were kept in a memory that does not "
-    "outlive its power, or another disk took the place of its own",
+    above="{subject} lost {value} of the writes that its disk had acknowledged",
     remedy="Check the disk's cache mode, and that the storage's caches survive a power loss",
 )
 def lost_writes(guests: Iterable[HasCanary]) -> Measure:
@@ -206,7 +205,7 @@ def judge_data_loss(test: TestFacts, subject: str, params: Mapping[str, Any]) ->
 @Definition(
     judge_data_loss,
     "s",
-    above="more of what was written is gone than the site promises to lose at most",
+    above="{subject} lost the last {value} of its writes (objective: {objective})",
     remedy="Replicate or back up the guest more often, or move it to shared storage",
 )
 def data_loss(guests: Iterable[HasCanary], copy: str | None = None) -> Measure:
@@ -263,7 +262,7 @@ def judge_write_stall(test: TestFacts, subject: str, params: Mapping[str, Any]) 
 @Definition(
     judge_write_stall,
     "s",
-    above="its writes hung too long, though the guest itself lived",
+    above="the writes of {subject} hung for {value} (objective: {objective})",
     remedy="Check how long the storage takes to fail over: its timeouts, paths and monitors",
 )
 def write_stall(guests: Iterable[HasCanary]) -> Measure:
@@ -371,7 +370,7 @@ def judge_double_runs(test: TestFacts, subject: str, params: Mapping[str, Any]) 
 @Definition(
     judge_double_runs,
     "count",
-    above="the guest lived twice at the same time, and both wrote",
+    above="{subject} ran twice at the same time, and both copies wrote to its disk",
     remedy="Check the guest's disks for damage, and find out why its old node wasn't reset in time",
 )
 def double_runs(guests: Iterable[HasCanary]) -> Measure:
@@ -410,7 +409,7 @@ def judge_write_slowdown(test: TestFacts, subject: str, params: Mapping[str, Any
 @Definition(
     judge_write_slowdown,
     "times",
-    above="after the recovery its writes take longer than before",
+    above="the writes of {subject} take {value} as long as before the fault (objective: {objective})",
     remedy="Check the storage's load, and that all its paths are back",
 )
 def write_slowdown(guests: Iterable[HasCanary]) -> Measure:
@@ -439,7 +438,7 @@ def judge_rebuild_slowdown(test: TestFacts, subject: str, params: Mapping[str, A
 @Definition(
     judge_rebuild_slowdown,
     "times",
-    above="its writes wait for the rebuild, which takes more of the OSDs than it may",
+    above="the writes of {subject} took {value} as long while Ceph rebuilt (objective: {objective})",
     remedy="Give clients priority over recovery, for example with Ceph's mClock profile high_client_ops",
 )
 def rebuild_slowdown(guests: Iterable[HasCanary], why_not: str = "") -> Measure:

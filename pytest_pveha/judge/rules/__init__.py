@@ -13,11 +13,12 @@ from pkgutil import iter_modules
 from typing import Final
 
 from pytest_pveha.errors import Inconclusive
-from pytest_pveha.judge.claims import ClaimVerdict
+from pytest_pveha.judge.claims import EVERYBODY, ClaimVerdict
 from pytest_pveha.judge.measured import counted
 from pytest_pveha.judge.records import TestFacts
-from pytest_pveha.judge.rules.rule import EVERYBODY, REGISTERED, Breach, NoSubject, Rule
+from pytest_pveha.judge.rules.rule import REGISTERED, Breach, NoSubject, Rule
 from pytest_pveha.judge.scene import begin_of_faults
+from pytest_pveha.terms.finding import Finding
 
 for _file in iter_modules(__path__):
     import_module(f"{__name__}.{_file.name}")
@@ -40,7 +41,7 @@ def judged(test: TestFacts, version: int) -> list[ClaimVerdict]:
 
 
 def _judged_by(name: str, test: TestFacts) -> list[ClaimVerdict]:
-    title = name.replace("_", " ")
+    title, code = name.replace("_", " "), RULES[name].code
     breaches: list[Breach] = []
     try:
         for breach in RULES[name].check(test):
@@ -49,10 +50,10 @@ def _judged_by(name: str, test: TestFacts) -> list[ClaimVerdict]:
         return []
     except Inconclusive as error:
         if not breaches:
-            reason = f"{title} could not be measured: {error}"
-            return [ClaimVerdict(name, EVERYBODY, None, "count", "none", 0, "inconclusive", reason)]
+            unknown = code.unknown(f"we can't rule out {title}", EVERYBODY, str(error))
+            return [ClaimVerdict(name, EVERYBODY, None, "count", "none", 0, "inconclusive", (unknown,))]
     if not breaches:
-        return [ClaimVerdict(name, EVERYBODY, counted(0, 0), "count", "none", 0, "accepted", f"{title} is 0")]
+        return [ClaimVerdict(name, EVERYBODY, counted(0, 0), "count", "none", 0, "accepted")]
     return [
         ClaimVerdict(
             measure=name,
@@ -62,7 +63,7 @@ def _judged_by(name: str, test: TestFacts) -> list[ClaimVerdict]:
             op="none",
             objective=0,
             verdict="rejected",
-            reason=f"{title} of {breach.subject} is {breach.count}, objective none: {breach.why}",
+            findings=((breach.code or code)(breach.subject, breach.why, count=breach.count),),
         )
         for breach in breaches
     ]
@@ -79,7 +80,7 @@ def without_echoes(broken: Sequence[ClaimVerdict]) -> list[ClaimVerdict]:
     return [claim for claim in broken if (RULES[claim.measure].echo_of, claim.subject) not in certain]
 
 
-def unproven(test: TestFacts) -> Iterator[tuple[str, str]]:
+def unproven(test: TestFacts) -> Iterator[tuple[str, Finding]]:
     """Yield what the rules couldn't decide about the test, each with the reason."""
     for rule in RULES.values():
         yield from rule.unproven(test)

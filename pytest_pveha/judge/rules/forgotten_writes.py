@@ -10,7 +10,12 @@ from pytest_pveha.judge.records import TestFacts, mapping
 from pytest_pveha.judge.rules.rule import Breach, NoSubject, rule
 
 
-@rule("lost {count} of its writes", since=3, rank=7)
+@rule(
+    "{subject} lost {count} of its writes",
+    "Check the disk's cache mode, and that the storage's caches survive a power loss",
+    since=3,
+    rank=7,
+)
 def forgotten_writes(test: TestFacts) -> Iterator[Breach]:
     """No canary loses a write that was read back as durable, unless the test judges its writes itself."""
     scene.nodes(test)

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pytest_pveha.errors import Inconclusive
+from pytest_pveha.judge.claims import EVERYBODY
 from pytest_pveha.judge.records import TestFacts, strings, text
-from pytest_pveha.judge.rules.rule import EVERYBODY, Breach, rule
+from pytest_pveha.judge.rules.rule import Breach, rule
 
 
-@rule("was harmed, say these audits", since=3, rank=5)
+@rule("checks after the test failed", "Read what each check found in the test's details", since=3, rank=5)
 def harm_found_by_audits(test: TestFacts) -> Iterator[Breach]:
     """Every audit was made, and none found harm, such as the reset of a node that no fault was aimed at."""
     answers = [(text(row.get("audit")), row.get("answer")) for row in test.audits]

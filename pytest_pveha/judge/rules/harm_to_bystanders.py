@@ -13,20 +13,29 @@ from pytest_pveha.judge.measures.slowness import FEW, judge_answer_slowdown
 from pytest_pveha.judge.measures.writes import judge_write_slowdown, judge_write_stall
 from pytest_pveha.judge.records import NEVER, TestFacts, mapping, real, strings
 from pytest_pveha.judge.rules.rule import Breach, NoSubject, rule
+from pytest_pveha.terms.finding import Finding, define
+
+REBOOTED = define(
+    "rebooted-from-inside",
+    "{subject} rebooted from inside during {test}, which counts as its owners' doing",
+    "Ask its owners, or read its log",
+    "unknown",
+    verdict="not proven",
+)
 
 
-def _unknown_causes(test: TestFacts) -> Iterator[tuple[str, str]]:
+def _unknown_causes(test: TestFacts) -> Iterator[tuple[str, Finding]]:
     """Yield each reboot from inside a bystander, as something that is not proven. A guest that crashes looks alike."""
     if scene.begin_of_faults(test) is None or not strings(test.scene.get("nodes")):
         return
     for sid in scene.bystanders(test):
         if history.reboots(test, sid):
-            why = f"it rebooted from inside during {test.id}; that counts as its owners' doing, so ask them or its log"
-            yield f"why {sid} rebooted", why
+            yield f"why {sid} rebooted", REBOOTED(sid, test=test.id)
 
 
 @rule(
-    "was harmed as a bystander",
+    "{subject} was harmed as a bystander",
+    "Find out what the guest shares with the node or storage that failed: read its tasks and its node's journal",
     since=3,
     rank=6,
     echo_of="runs_on_two_nodes",

@@ -21,7 +21,13 @@ TIMES_AWAY: Final = ("downtime", "recovery_time", "recovery_in_turn", "time_afte
 """Measures of how long a guest is away. A test that claims one has a time of its own for the guest."""
 
 
-@rule("recovered too late", since=3, rank=3, watchers=("new_addresses",))
+@rule(
+    "{subject} recovered too late",
+    "Look up in the test's time line when the guest was down, and read its tasks and log for that time",
+    since=3,
+    rank=3,
+    watchers=("new_addresses",),
+)
 def late_recoveries(test: TestFacts) -> Iterator[Breach]:
     """No outage of a guest under HA lasts longer than its RTO, unless the test claims another time for it.
 

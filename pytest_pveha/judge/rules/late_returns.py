@@ -12,7 +12,12 @@ from pytest_pveha.judge.records import NEVER, TestFacts, mapping, real
 from pytest_pveha.judge.rules.rule import Breach, NoSubject, rule
 
 
-@rule("returned too late", since=3, rank=4)
+@rule(
+    "{subject} rejoined the cluster too late",
+    "Run “systemd-analyze blame” on the node, and check how long its firmware takes to boot",
+    since=3,
+    rank=4,
+)
 def late_returns(test: TestFacts) -> Iterator[Breach]:
     """Each node is back in the cluster in the time that the site may take to settle, counted from the last heal."""
     settle = real(test.scene.get("settle"))

@@ -17,7 +17,8 @@ WHILE_ALIVE: Final = 20 * SECOND
 
 
 @rule(
-    "relapsed",
+    "{subject} failed again after its recovery",
+    "Read its tasks and its node's journal for the time after the recovery",
     since=3,
     rank=2,
     cause=True,

@@ -7,9 +7,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from pytest_pveha.judge.records import TestFacts
-
-EVERYBODY: Final = "cluster"
-"""The subject of a rule that nothing has broken, as of claims about no guest."""
+from pytest_pveha.terms.finding import Code, Finding, define
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,6 +17,8 @@ class Breach:
     subject: str
     count: int
     why: str
+    code: Code | None = None
+    """Its code, if that isn't the rule's own."""
 
 
 class NoSubject(Exception):
@@ -28,7 +28,7 @@ class NoSubject(Exception):
 Check = Callable[[TestFacts], Iterator[Breach]]
 """Yields what breaks the rule. Raises Inconclusive if the journal can't tell, and NoSubject."""
 
-Unproven = Callable[[TestFacts], Iterable[tuple[str, str]]]
+Unproven = Callable[[TestFacts], Iterable[tuple[str, Finding]]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,7 @@ class Rule:
 
     name: str
     check: Check
-    broken: str
+    code: Code
     since: int
     watchers: tuple[str, ...]
     rank: int
@@ -50,7 +50,8 @@ REGISTERED: Final[list[Rule]] = []
 
 
 def rule(
-    broken: str,
+    headline: str,
+    remedy: str = "Read in the test's time line when it happened, and in the nodes' journals why",
     *,
     since: int,
     watchers: tuple[str, ...] = (),
@@ -62,7 +63,7 @@ def rule(
     """Register the function as a rule. Verdicts know the rule by the function's name.
 
     Args:
-        broken: what reports say of a subject that breaks it. ``{count}`` is the breach's.
+        headline: of a breach; see ``Code``. It may name the breach's ``{subject}`` and ``{count}``.
         since: the version of the rules for judging (``record.rules``) in which it appeared. Older runs didn't watch
             for it, so it doesn't judge them.
         watchers: the functions in ``observe/watchers/`` whose lines it reads. Probes, canaries and the cluster's tasks
@@ -70,13 +71,14 @@ def rule(
         rank: its place among the rules in a verdict.
         cause: whether a breach causes other findings, so that a reason names it first.
         echo_of: a rule whose breach also breaks this one. A reason then names only that one.
-        unproven: yields what the rule couldn't decide, with the reason. That is listed, and decides nothing.
+        unproven: yields what the rule couldn't decide, each with a name. That is listed, and decides nothing.
     """
 
     def register(check: Check) -> Check:
         if any(other.name == check.__name__ for other in REGISTERED):
             raise ValueError(f"two rules have the name {check.__name__}")
-        REGISTERED.append(Rule(check.__name__, check, broken, since, watchers, rank, cause, echo_of, unproven))
+        code = define(check.__name__, headline, remedy)
+        REGISTERED.append(Rule(check.__name__, check, code, since, watchers, rank, cause, echo_of, unproven))
         return check
 
     return register

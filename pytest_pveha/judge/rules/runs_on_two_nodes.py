@@ -20,7 +20,14 @@ UNREAD: Final = 120 * SECOND
 """Where a living node's guests ran was not seen if its processes were unread for a longer time (ns)."""
 
 
-@rule("ran on two nodes", since=3, rank=1, cause=True, watchers=("guest_processes",))
+@rule(
+    "{subject} ran on two nodes at the same time",
+    "Check the guest's disks for damage, and find out what started it on each node",
+    since=3,
+    rank=1,
+    cause=True,
+    watchers=("guest_processes",),
+)
 def runs_on_two_nodes(test: TestFacts) -> Iterator[Breach]:
     """A guest never runs on two nodes at the same time, except while HA or a task moves it between them.
 

@@ -13,6 +13,7 @@ from pkgutil import iter_modules
 from pytest_pveha.observe.answer import Answer
 from pytest_pveha.observe.audits.scene import Scene as Scene
 from pytest_pveha.observe.condition import ask
+from pytest_pveha.terms.finding import CODES, Code, literal
 
 Ask = Callable[[Scene], Answer]
 
@@ -26,6 +27,13 @@ class Audit:
     ask: Ask
     of_proxmox: bool = False
     """Whether it is about Proxmox VE, so that it is not asked on a site without it."""
+    found: Code | None = None
+    """The code of its findings, if it has words of its own."""
+
+    @property
+    def code(self) -> Code:
+        """The code of its findings, unless an answer has its own."""
+        return self.found or Code(self.name, f"the check “{literal(self.title)}” failed", "Read what it found")
 
 
 _REGISTERED: dict[str, Audit] = {}
@@ -34,14 +42,16 @@ _RANKS: dict[str, int] = {}
 
 
 def invariant(
-    name: str, title: str, *, rank: int = 100, of_proxmox: bool = False, always: bool = True
+    name: str, title: str, code: Code | None = None, *, rank: int = 100, of_proxmox: bool = False, always: bool = True
 ) -> Callable[[Ask], Ask]:
     """Register the function as an audit. Unless it is asked ``always``, a test must ask for it with ``run.audit``."""
 
     def register(function: Ask) -> Ask:
         if name in _REGISTERED:
             raise ValueError(f"two audits have the name {name}")
-        _REGISTERED[name] = Audit(name, title, function, of_proxmox)
+        _REGISTERED[name] = Audit(name, title, function, of_proxmox, code)
+        if code is None:
+            CODES.append(_REGISTERED[name].code)
         if always:
             _RANKS[name] = rank
         return function

@@ -19,8 +19,9 @@ _NEW = "127.0.0.77"
 
 
 def _silences_the_bystander(meaning: str, how_it_comes_about: str) -> Callable[[Callable[[Site], None]], Defect]:
-    cause = r"it did not answer for at least \d{3} s \(tcp.*\), though no fault was aimed at it"
-    return defect(meaning, how_it_comes_about, caught_by=POWER_LOSS, verdict="rejected", cause=cause, long=True)
+    return defect(
+        meaning, how_it_comes_about, caught_by=POWER_LOSS, verdict="rejected", finds="harm_to_bystanders", long=True
+    )
 
 
 def _for_a_while(site: Site, address: str | None, then: str = "127.0.0.1") -> None:

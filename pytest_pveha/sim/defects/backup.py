@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from pytest_pveha.sim.defects.definition import DURATION, Catch, defect
+from pytest_pveha.sim.defects.definition import Catch, defect
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
@@ -23,13 +23,13 @@ def _newest_is(site: Site, **changes: Any) -> None:
     "the verify job runs on Sundays, or was never made",
     caught_by="suites/backup/test_restore.py::test_restored_beside_itself[vm:101]",
     verdict="rejected",
-    cause=r"audit backup-verified found harm: pbs1:backup/vm/101/\S+: never verified",
+    finds="backup-verified",
     site="backups",
     also=[
         Catch(
             "suites/readiness/test_readiness.py::test_backups_are_ready[backups-verified]",
             "rejected",
-            "never verified",
+            finds="backups-verified",
             site="backups",
         ),
     ],
@@ -43,13 +43,14 @@ def backup_unverified(site: Site) -> None:
     "a disk of the backup server forgets bits, and nobody reads its mail",
     caught_by="suites/backup/test_restore.py::test_restored_beside_itself[vm:101]",
     verdict="rejected",
-    cause=r"audit backup-verified found harm: pbs1:backup/vm/101/\S+: failed",
+    finds="backup-verified",
     site="backups",
     also=[
         Catch(
             "suites/readiness/test_readiness.py::test_backups_are_ready[backups-verified]",
             "rejected",
-            "the newest backup of vm:101 failed its verification",
+            finds="backups-verified",
+            naming=("vm:101",),
             site="backups",
         ),
     ],
@@ -63,7 +64,8 @@ def backup_verification_failed(site: Site) -> None:
     "a disk of the backup server forgets bits",
     caught_by="suites/backup/test_restore.py::test_restored_beside_itself[vm:101]",
     verdict="rejected",
-    cause="the restore to vm:9000 failed: .*: restore failed: Data blob has wrong CRC checksum",
+    finds="not-met",
+    naming=("CRC",),
     site="backups",
 )
 def backup_corrupt(site: Site) -> None:
@@ -75,13 +77,15 @@ def backup_corrupt(site: Site) -> None:
     "the backup job is disabled, or has been failing since Friday",
     caught_by="suites/backup/test_restore.py::test_restored_beside_itself[vm:101]",
     verdict="rejected",
-    cause=f"backup_age of vm:101 is {DURATION}, objective at most 93600 s: a restore would lose all work",
+    finds="backup_age",
+    naming=("vm:101",),
     site="backups",
     also=[
         Catch(
             "suites/readiness/test_readiness.py::test_backups_are_ready[backups-recent]",
             "rejected",
-            r"vm:101 60\.0 h",
+            finds="backups-recent",
+            naming=("vm:101",),
             site="backups",
         ),
     ],
@@ -100,13 +104,15 @@ def backup_too_old(site: Site) -> None:
     "somebody made them by hand as root, or the storage was given another token",
     caught_by="suites/backup/test_restore.py::test_restored_beside_itself[vm:101]",
     verdict="rejected",
-    cause="the restore to vm:9000 failed: .*: backup owner check failed!",
+    finds="not-met",
+    naming=("backup owner check failed",),
     site="backups",
     also=[
         Catch(
             "suites/readiness/test_readiness.py::test_backup_server_agrees",
             "rejected",
-            "belongs to root@pam, and the cluster uses pve@pbs!cluster",
+            finds="backup-server-agrees",
+            naming=("root@pam", "pve@pbs"),
             site="backups",
         ),
     ],
@@ -120,16 +126,15 @@ def backup_owner_wrong(site: Site) -> None:
     "the key lay on the cluster alone, which was installed anew",
     caught_by="suites/backup/test_restore.py::test_restored_beside_itself[vm:101]",
     verdict="not proven",
-    cause=(
-        r"the interlock refuses to restore to vm:9000: .*is encrypted, and pve\d has no key "
-        r"\(/etc/pve/priv/storage\)"
-    ),
+    finds="refused",
+    naming=("vm:9000", "/etc/pve/priv/storage"),
     site="backups",
     also=[
         Catch(
             "suites/readiness/test_readiness.py::test_backups_are_ready[restore-key]",
             "rejected",
-            "there is no key on pve1, pve2, pve3",
+            finds="restore-key",
+            naming=("pve1", "pve2", "pve3"),
             site="backups",
         ),
     ],
@@ -144,7 +149,8 @@ def restore_key_missing(site: Site) -> None:
     "there was room for it",
     caught_by="suites/readiness/test_readiness.py::test_backups_are_ready[backup-server-outside]",
     verdict="rejected",
-    cause="is vm:107, a guest of this cluster",
+    finds="backup-server-outside",
+    naming=("vm:107",),
     site="backups",
 )
 def pbs_on_same_ceph(site: Site) -> None:
@@ -159,7 +165,8 @@ def pbs_on_same_ceph(site: Site) -> None:
     "it was new, large and empty then; and of a container's mount points none is taken along unless that is said",
     caught_by="suites/readiness/test_readiness.py::test_backups_are_ready[backups-whole]",
     verdict="rejected",
-    cause=r"left out of every backup: vm:101 scsi1 \(shared:",
+    finds="backups-whole",
+    naming=("vm:101", "scsi1"),
     site="backups",
 )
 def disk_not_backed_up(site: Site) -> None:
@@ -177,7 +184,8 @@ def disk_not_backed_up(site: Site) -> None:
     "it has one power supply, or its network card hangs under load",
     caught_by="suites/backup/test_restore.py::test_restored_beside_itself[vm:101]",
     verdict="rejected",
-    cause="the restore to vm:9000 failed: .*: restore failed: connection reset by peer",
+    finds="not-met",
+    naming=("connection reset by peer",),
     site="backups",
 )
 def pbs_gone_in_mid_restore(site: Site) -> None:
@@ -193,7 +201,8 @@ def pbs_gone_in_mid_restore(site: Site) -> None:
     "its worker was killed after its last step, or a version forgot it",
     caught_by="suites/backup/test_restore.py::test_restored_beside_itself[vm:101]",
     verdict="rejected",
-    cause=r"the copy of vm:101 is not locked: not within 60 s; .*vm:9000 is locked \(create\)",
+    finds="not-met",
+    naming=("vm:101", "vm:9000"),
     site="backups",
 )
 def restore_leaves_lock(site: Site) -> None:
@@ -205,7 +214,8 @@ def restore_leaves_lock(site: Site) -> None:
     "the backup server's disks turn, or its network is the one for management",
     caught_by="suites/backup/test_restore.py::test_restored_beside_itself[vm:101]",
     verdict="rejected",
-    cause=f"restore_time of vm:101 is {DURATION}, objective at most 900 s: restoring this guest takes too long",
+    finds="restore_time",
+    naming=("vm:101",),
     site="backups",
 )
 def restore_slow(site: Site) -> None:
@@ -217,7 +227,8 @@ def restore_slow(site: Site) -> None:
     "its boot order names a disk that the backup leaves out",
     caught_by="suites/backup/test_restore.py::test_restored_beside_itself[vm:101]",
     verdict="rejected",
-    cause="the copy of vm:101 answers inside: not within 1200 s; .*not running",
+    finds="not-met",
+    naming=("vm:101",),
     site="backups",
 )
 def restored_guest_does_not_boot(site: Site) -> None:
@@ -229,7 +240,8 @@ def restored_guest_does_not_boot(site: Site) -> None:
     "two clusters back up to one namespace, and use the same numbers",
     caught_by="suites/backup/test_restore.py::test_restored_beside_itself[vm:101]",
     verdict="rejected",
-    cause="audit same-content found harm: /srv/fixed.bin: [0-9a-f]{16}… in vm:101, [0-9a-f]{16}… in its copy",
+    finds="same-content",
+    naming=("/srv/fixed.bin", "vm:101"),
     site="backups",
 )
 def restored_content_differs(site: Site) -> None:

@@ -31,10 +31,8 @@ def _once_it_runs(site: Site, act: Callable[[Ceph], None]) -> None:
     "somebody set min_size to 1 to get through an outage, and left it",
     caught_by="suites/storage/test_ceph_host_loss.py::test_ceph_survives_the_loss_of_a_host[other-1]",
     verdict="not proven",
-    cause=(
-        "No pool accepts writes without redundancy: .*ceph-vm: size 3, min_size 1; run `ceph osd pool set ceph-vm "
-        "min_size 2`"
-    ),
+    finds="ceph-copies",
+    naming=("min_size", "ceph-vm"),
     site="ceph for guests",
 )
 def pool_min_size_one(site: Site) -> None:
@@ -46,7 +44,8 @@ def pool_min_size_one(site: Site) -> None:
     "the CRUSH rule was made when there was one host, and keeps OSDs apart, not hosts",
     caught_by="suites/storage/test_ceph_host_loss.py::test_ceph_survives_the_loss_of_a_host[other-1]",
     verdict="not proven",
-    cause=r"the interlock refuses to break pve\d: Ceph: `ceph osd ok-to-stop \d \d` \(all of pve\d\) says no: ",
+    finds="refused",
+    naming=("ok-to-stop",),
     site="ceph for guests",
 )
 def copies_share_a_host(site: Site) -> None:
@@ -58,7 +57,8 @@ def copies_share_a_host(site: Site) -> None:
     "a cable that was pulled with another one; nothing but Ceph's OSDs uses it",
     caught_by="suites/storage/test_ceph_network.py::test_network_of_one_host[other-1-cluster]",
     verdict="not proven",
-    cause="Ceph is healthy: .*4 up and 6 in of 6 OSDs; OSD_DOWN: 2 osds down",
+    finds="ceph-whole",
+    naming=("OSD_DOWN",),
     site="ceph for guests",
 )
 def ceph_cluster_network_dead(site: Site) -> None:
@@ -76,7 +76,8 @@ def ceph_cluster_network_dead(site: Site) -> None:
     "a disk died and waits for its replacement",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="not proven",
-    cause=r"Ceph is healthy: .*\d+ active\+undersized\+degraded",
+    finds="ceph-whole",
+    naming=("active+undersized+degraded",),
     site="ceph",
 )
 def ceph_degraded(site: Site) -> None:
@@ -98,7 +99,8 @@ def ceph_degraded(site: Site) -> None:
     "somebody set it before a reboot and forgot it",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="not proven",
-    cause="No flag keeps Ceph from recovering: noout is set",
+    finds="ceph-flags",
+    naming=("noout",),
     site="ceph",
 )
 def ceph_flag_forgotten(site: Site) -> None:
@@ -110,7 +112,7 @@ def ceph_flag_forgotten(site: Site) -> None:
     "osd_max_backfills was set to 0 during a migration, or the mClock scheduler gives recovery nothing",
     caught_by="suites/storage/test_osd_failure.py::test_lost_osd_is_rebuilt[other-1]",
     verdict="rejected",
-    cause=r"it is rebuilt for 10 min: not within 720 s; last seen: (\d+) copies lacking, \1 at first",
+    finds="not-met",
     site="ceph for guests",
     long=True,
 )
@@ -123,7 +125,8 @@ def recovery_never_ends(site: Site) -> None:
     "recovery was throttled for the clients' sake, or the cluster network fell back to 100 Mbit/s",
     caught_by="suites/storage/test_osd_failure.py::test_lost_osd_is_rebuilt[other-1]",
     verdict="rejected",
-    cause=r"all placement groups are active\+clean: not within 1920 s; last seen: .*backfill_wait.*copies lacking",
+    finds="not-met",
+    naming=("backfill_wait",),
     site="small ceph",
     long=True,
 )
@@ -136,10 +139,7 @@ def rebuild_too_slow(site: Site) -> None:
     "osd_max_backfills was raised, or the mClock profile set to high_recovery_ops, to get through a migration",
     caught_by="suites/storage/test_osd_failure.py::test_lost_osd_is_rebuilt[other-1]",
     verdict="rejected",
-    cause=(
-        r"rebuild_slowdown of vm:\d+ is 10\.\d times .*, objective at most 3 times: its writes wait for the "
-        "rebuild"
-    ),
+    finds="rebuild_slowdown",
     site="ceph for guests",
     long=True,
 )
@@ -152,10 +152,8 @@ def rebuild_starves_clients(site: Site) -> None:
     "a replacement disk that is smaller than the others, and no warning before 85 %",
     caught_by="suites/storage/test_osd_failure.py::test_lost_osd_is_rebuilt[other-1]",
     verdict="not proven",
-    cause=(
-        r"refuses to break osd\.0: Ceph: rebuilding \S+ GiB of OSDs 0 would fill the fullest of the others to "
-        r"\d+%, and at 90% the rebuild stops; make room first"
-    ),
+    finds="refused",
+    naming=("osd.0",),
     site="ceph for guests",
 )
 def survivor_nearly_full(site: Site) -> None:
@@ -172,7 +170,7 @@ def survivor_nearly_full(site: Site) -> None:
     "a damaged disk that is read only after a while, or too little memory for its recovery",
     caught_by="suites/storage/test_osd_failure.py::test_lost_osd_is_rebuilt[other-1]",
     verdict="rejected",
-    cause=r"flaps of Ceph is [1-9]\d*, objective none: an OSD was lost again and",
+    finds="flaps",
     site="ceph for guests",
     long=True,
 )
@@ -193,7 +191,7 @@ def osd_flaps(site: Site) -> None:
     "they ran out of memory in recovery, and start again much later",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="rejected",
-    cause=r"\d+ of 129 placement groups have served no data for 3\d s: healed at once, the campaign ends",
+    finds="harm-seen",
     site="ceph",
     long=True,
 )
@@ -217,7 +215,7 @@ def osd_fails_too(site: Site) -> None:
     "osd_heartbeat_min_healthy_ratio was set to 0 to get OSDs up during an outage, and left so",
     caught_by="suites/storage/test_ceph_network.py::test_network_of_one_host[other-1-cluster]",
     verdict="rejected",
-    cause=r"flaps of Ceph is [2-9]\d*, objective none: an OSD was lost again and again",
+    finds="flaps",
     site="ceph for guests",
     long=True,
 )
@@ -233,7 +231,7 @@ def cut_osds_flap(site: Site) -> None:
     "an OSD with a damaged log, which is asked only once the others are gone; one loss at a time is survived",
     caught_by="suites/storage/test_maintenance_plus_loss.py::test_loss_while_a_node_is_off_for_work[other-1]",
     verdict="rejected",
-    cause=r"\d+ of 129 placement groups have served no data for 30 s: healed at once",
+    finds="harm-seen",
     site="four copies",
 )
 def second_loss_hangs(site: Site) -> None:
@@ -248,7 +246,7 @@ def second_loss_hangs(site: Site) -> None:
     "osd_heartbeat_grace was raised to quieten flapping OSDs",
     caught_by="suites/storage/test_ceph_network.py::test_network_of_one_host[other-1-cluster]",
     verdict="rejected",
-    cause=r"Ceph calls osd\.\d, osd\.\d down: not within 60 s; last seen: Ceph calls osd\.\d, osd\.\d up",
+    finds="not-met",
     site="ceph for guests",
 )
 def osd_grace_too_long(site: Site) -> None:
@@ -260,7 +258,7 @@ def osd_grace_too_long(site: Site) -> None:
     "the third was removed with its node, and never made anew",
     caught_by="suites/storage/test_ceph_host_loss.py::test_ceph_survives_the_loss_of_a_host[other-1]",
     verdict="not proven",
-    cause=r"Ceph: 2 mons in quorum − 1 of pve\d = 1, and 2 of 2 are needed: no data would be served",
+    finds="refused",
     site="ceph for guests",
 )
 def two_mons_only(site: Site) -> None:
@@ -282,10 +280,8 @@ def mon_stays_away(site: Site) -> None:
     "each has an arbiter of its own, and the mons of the other room score better, or are of lower ranks",
     caught_by="suites/stretched/test_intersite_cut.py::test_intersite_cut",
     verdict="rejected",
-    cause=(
-        "corosync and Ceph go on in one and the same room: not within 30 s; last seen: corosync: pve1, pve2 "
-        "quorate; Ceph: the mons of pve3, pve4 in quorum"
-    ),
+    finds="not-met",
+    naming=("pve1", "pve2", "pve3", "pve4"),
     site="two rooms with ceph",
     long=True,
 )
@@ -298,7 +294,7 @@ def arbiters_disagree(site: Site) -> None:
     "somebody muted the checks during an outage, with --sticky",
     caught_by="suites/storage/test_ceph_network.py::test_network_of_one_host[other-1-public]",
     verdict="rejected",
-    cause=r"silent_health of Ceph is 1\d\d(\.\d)? s .*, objective at most 30 s: Ceph's health status didn't show",
+    finds="silent_health",
     site="ceph for guests",
 )
 def health_muted(site: Site) -> None:

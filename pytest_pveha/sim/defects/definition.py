@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
-
-DURATION = r"-?\d+(\.\d)? s \(-?\d+(\.\d)? to -?\d+(\.\d)?\)"
-"""How a reason tells a duration and its bounds, as a regular expression."""
-
-LATE = r"late recoveries of vm:\d+ is 1, objective none: it did not answer for at least \d+ s, and its RTO is \d+ s"
-"""What the rules for every test say of a guest that was away for longer than its RTO, as a regular expression."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,7 +19,7 @@ class Catch:
     """``FILE::TEST[CASE]``, from the project's folder. Without a case every case of it."""
     verdict: str
     cause: str = ""
-    """A regular expression for the reason: what is not found there was not said to the person on call."""
+    """A regular expression for the reason, in defects that were written before findings had codes."""
     site: str = ""
     """Where it shows: a site of ``tests/mutants/sites.py``; none = the default site."""
     long: bool = False
@@ -33,6 +28,20 @@ class Catch:
     """The rule of the interlock that refuses because of it, where one does."""
     left: str = ""
     """A regular expression for all that differs after the run, because the defect is there for good."""
+    finds: str = ""
+    """The code of a finding that the test must have."""
+    naming: tuple[str, ...] = ()
+    """Names and quotes from the site that this finding must have, in its subject, fields or details."""
+
+    def found_in(self, test: Mapping[str, Any]) -> bool:
+        """Return whether that test of a verdict.json has the finding."""
+        facts = " ".join(
+            f"{found['subject']} {found['fields']} {found['details']}"
+            for found in test["findings"]
+            if found["code"] == self.finds
+        )
+        named = bool(facts) and all(name in facts for name in self.naming) if self.finds else True
+        return named and re.search(self.cause, test["reason"]) is not None
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +78,8 @@ def defect(
     long: bool = False,
     rule: str = "",
     left: str = "",
+    finds: str = "",
+    naming: tuple[str, ...] = (),
     also: Iterable[Catch] = (),
 ) -> Callable[[Callable[[Site], None]], Defect]:
     """Make the decorated function a defect, called as the function with hyphens.
@@ -76,10 +87,10 @@ def defect(
     Args:
         meaning: what is wrong.
         how_it_comes_about: why real sites have it.
-        caught_by: the test that must catch it; this and the next six are fields of ``Catch``.
+        caught_by: the test that must catch it; this and the next eight are fields of ``Catch``.
         also: further tests that must.
     """
-    first = [Catch(caught_by, verdict, cause, site, long, rule, left)] if caught_by else []
+    first = [Catch(caught_by, verdict, cause, site, long, rule, left, finds, naming)] if caught_by else []
 
     def made(function: Callable[[Site], None]) -> Defect:
         name = function.__name__.replace("_", "-")

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.defects.definition import defect
-from pytest_pveha.sim.defects.side_effects import AGAIN, HARM
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
@@ -25,7 +24,7 @@ def _silence(site: Site, guest: Guest, seconds: float) -> None:
     "the task did nothing, because the guest was locked",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="rejected",
-    cause=HARM.format("it did not answer for at least"),
+    finds="harm_to_bystanders",
     long=True,
 )
 def silent_after_a_refused_task(site: Site) -> None:
@@ -44,7 +43,7 @@ def silent_after_a_refused_task(site: Site) -> None:
     "the storage's traffic shares the way of corosync's, and takes long to find another",
     caught_by="suites/quorum/test_pair_cut.py::test_short_cut_between_two_nodes",
     verdict="rejected",
-    cause=HARM.format(r"its writes stalled for at least \d+ s"),
+    finds="harm_to_bystanders",
     long=True,
 )
 def short_cut_stalls_writes(site: Site) -> None:
@@ -63,7 +62,7 @@ def short_cut_stalls_writes(site: Site) -> None:
     "that node announces the guest's address once more",
     caught_by="suites/combined/test_during_recovery.py::test_a_second_node_is_lost_meanwhile[other-1]",
     verdict="rejected",
-    cause=AGAIN.format(r"vm:\d+", "after its recovery it fell silent once more"),
+    finds="relapses",
     site="five nodes with a stranger",
     long=True,
 )

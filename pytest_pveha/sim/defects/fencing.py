@@ -27,7 +27,7 @@ def _last_bmc_is(site: Site, **changes: Any) -> None:
     "the management network is down or filtered from where the run stands",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node",
     verdict="not proven",
-    cause=r"the BMC of pve\d cannot be used, so nothing was broken: BMC [\d.:]+ gave no answer .* check its cable",
+    finds="refused",
 )
 def bmc_unreachable(site: Site) -> None:
     site.replace("bmc_answers", lambda answers, node, peer: False)
@@ -38,10 +38,8 @@ def bmc_unreachable(site: Site) -> None:
     "a switch port in another VLAN, or a firewall rule of the node itself",
     caught_by="suites/fencing/test_fence_paths.py::test_every_node_reaches_every_bmc",
     verdict="rejected",
-    cause=(
-        r"broken_paths of cluster is 1, objective none: from there that node could not be fenced \(pve1 → pve3: "
-        r"no answer in 11 s\); .*fence_path_time of cluster is more than 11 s"
-    ),
+    finds="broken_paths",
+    naming=("pve1", "pve3"),
 )
 def bmc_unreachable_from_one_node(site: Site) -> None:
     def answer(answers: bool, node: Node, peer: Node | None) -> bool:
@@ -55,10 +53,7 @@ def bmc_unreachable_from_one_node(site: Site) -> None:
     "two patch cables or two DHCP reservations were exchanged in the rack",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="not proven",
-    cause=(
-        r"power is not touched: the BMC reached is not (pve\d)'s own: MAC address: the BMC says [\d:]+, \1 has "
-        r"[\d:]+"
-    ),
+    finds="refused",
 )
 def bmc_cables_swapped(site: Site) -> None:
     site.replace("machine_behind_bmc", lambda node, peer: site.after_node(node))
@@ -69,10 +64,8 @@ def bmc_cables_swapped(site: Site) -> None:
     "an address was given twice in two VLANs, or a cable goes to the wrong patch panel",
     caught_by="suites/fencing/test_fence_paths.py::test_every_node_reaches_every_bmc",
     verdict="rejected",
-    cause=(
-        r"wrong_machines of cluster is 1, objective none: fencing from there would hit another machine \(pve1 → "
-        r"pve3: the BMC reached is not pve3's own: MAC address: the BMC says [\d:]+, pve3 has"
-    ),
+    finds="wrong_machines",
+    naming=("pve1", "pve3"),
 )
 def bmc_address_taken(site: Site) -> None:
     def behind(node: Node, peer: Node | None) -> Node:
@@ -86,9 +79,7 @@ def bmc_address_taken(site: Site) -> None:
     "a firmware bug, or a BMC user whose privilege suffices for the session but not for the act",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="invalid",
-    cause=(
-        r"power-cut-1 took no effect, so what followed proves nothing: the BMC of pve\d still says the chassis is on"
-    ),
+    finds="no-effect",
     long=True,
 )
 def bmc_ignores_power_off(site: Site) -> None:
@@ -100,7 +91,8 @@ def bmc_ignores_power_off(site: Site) -> None:
     "the user was made by hand with the privilege USER, or as ReadOnly",
     caught_by="suites/fencing/test_fence_paths.py::test_every_node_reaches_every_bmc",
     verdict="rejected",
-    cause="broken_paths of cluster is 2, .*pve1 → pve3: RAKP 2 message indicates an error : unauthorized role",
+    finds="broken_paths",
+    naming=("pve1", "pve3", "RAKP"),
 )
 def bmc_user_may_not_switch(site: Site) -> None:
     _last_bmc_is(site, privilege="USER")
@@ -111,7 +103,8 @@ def bmc_user_may_not_switch(site: Site) -> None:
     "its firmware is busy: a web page left open, or a memory leak since its last restart",
     caught_by="suites/fencing/test_fence_paths.py::test_every_node_reaches_every_bmc",
     verdict="rejected",
-    cause="broken_paths of cluster is 2, .*pve2 → pve3: no answer in 11 s",
+    finds="broken_paths",
+    naming=("pve3", "pve2"),
 )
 def bmc_slow(site: Site) -> None:
     _last_bmc_is(site, answer_seconds=30.0)
@@ -122,10 +115,8 @@ def bmc_slow(site: Site) -> None:
     "firmware that allows power commands from one management address only, or takes a session's word for a right",
     caught_by="suites/fencing/test_fence_paths.py::test_a_peer_cuts_the_power[other-1]",
     verdict="rejected",
-    cause=(
-        r"the BMC of pve\d refused the power command of pve\d: Set Chassis Power Control to Down/Off failed: "
-        "Insufficient privilege level"
-    ),
+    finds="step-failed",
+    naming=("Down/Off",),
 )
 def bmc_refuses_peers(site: Site) -> None:
     site.replace("bmc_refuses_nodes", lambda refuses, node: True)
@@ -136,7 +127,8 @@ def bmc_refuses_peers(site: Site) -> None:
     "the node was installed anew, and what had been added by hand was forgotten",
     caught_by="suites/fencing/test_fence_paths.py::test_every_node_reaches_every_bmc",
     verdict="inconclusive",
-    cause="pve3 → pve1: ipmitool is not installed there; on pve3 type: apt-get install ipmitool",
+    finds="broken_paths",
+    naming=("pve3", "pve1"),
 )
 def fence_tool_missing(site: Site) -> None:
     def without(missing: frozenset[str], node: Node) -> frozenset[str]:
@@ -150,7 +142,7 @@ def fence_tool_missing(site: Site) -> None:
     "two power cords were exchanged, or the PDU's labels were",
     caught_by="suites/nodes/test_physical_power_cut.py::test_physical_power_cut[other-1]",
     verdict="rejected",
-    cause=r"(pve\d) was lost too, while only pve\d was to be: healed at once, the campaign ends",
+    finds="harm-seen",
     site="pdus",
 )
 def pdu_switches_wrong_outlet(site: Site) -> None:
@@ -162,7 +154,8 @@ def pdu_switches_wrong_outlet(site: Site) -> None:
     "its board was replaced, or its BMC reset, and the restore policy is the maker's again",
     caught_by="suites/readiness/test_readiness.py::test_nodes_come_back_after_an_outage",
     verdict="rejected",
-    cause="pve3 would stay off",
+    finds="after-outage",
+    naming=("pve3",),
     site="all storages",
 )
 def stays_off_after_outage(site: Site) -> None:

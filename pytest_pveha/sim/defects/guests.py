@@ -7,7 +7,7 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.sim.defects.definition import DURATION, LATE, Catch, defect
+from pytest_pveha.sim.defects.definition import Catch, defect
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
@@ -19,16 +19,19 @@ if TYPE_CHECKING:
     "a file system check or a database replay after the hard stop",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="rejected",
-    cause=rf"recovery_time of vm:\d+ is {DURATION}, objective at most \d+",
+    finds="recovery_time",
     also=[
         Catch(
             "suites/combined/test_during_recovery.py::test_a_second_node_is_lost_meanwhile",
             "rejected",
-            r"downtime of vm:\d+ is .* its application was away too long|answer again: not within",
+            finds="downtime",
             site="five nodes",
         ),
         Catch(
-            "suites/quorum/test_partition.py::test_even_split_has_one_winner", "rejected", LATE, site="quorum device"
+            "suites/quorum/test_partition.py::test_even_split_has_one_winner",
+            "rejected",
+            finds="late_recoveries",
+            site="quorum device",
         ),
     ],
 )
@@ -41,7 +44,7 @@ def slow_recovery(site: Site) -> None:
     "its caches are cold, or what it depends on was not recovered: it is restarted until that has passed",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="rejected",
-    cause=rf"downtime of vm:\d+ is {DURATION}, objective at most 300 s",
+    finds="downtime",
     long=True,
 )
 def guest_relapses(site: Site) -> None:
@@ -59,10 +62,7 @@ def guest_relapses(site: Site) -> None:
     "the disk's cache mode is unsafe, or an SSD or RAID controller keeps writes in a memory without a battery",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="rejected",
-    cause=(
-        r"lost_writes of vm:\d+ is \d+, objective none: writes that the guest had been told are on the disk are "
-        r"gone.* \(of \d+ that were durable\)"
-    ),
+    finds="lost_writes",
 )
 def writes_acknowledged_too_early(site: Site) -> None:
     site.replace("forgotten_seconds", lambda seconds, guest: seconds + 8.0)
@@ -73,10 +73,7 @@ def writes_acknowledged_too_early(site: Site) -> None:
     "a replica or a snapshot took the place of the disk that all nodes should share",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="rejected",
-    cause=(
-        r"lost_writes of vm:\d+ is \d+, objective none: writes that the guest had been told are on the disk are "
-        "gone"
-    ),
+    finds="lost_writes",
 )
 def disk_of_a_minute_ago(site: Site) -> None:
     site.replace("forgotten_seconds", lambda seconds, guest: seconds + 60.0)
@@ -87,7 +84,7 @@ def disk_of_a_minute_ago(site: Site) -> None:
     "the storage rebuilds what the dead node kept, and serves nothing meanwhile",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="rejected",
-    cause=rf"write_stall of vm:\d+ is {DURATION}, objective at most 60 s: its writes hung too long",
+    finds="write_stall",
 )
 def storage_hangs_after_recovery(site: Site) -> None:
     def hang(stalls: list[tuple[int, int | None]], guest: Guest, process: GuestProcess) -> list[tuple[int, int | None]]:
@@ -102,7 +99,7 @@ def storage_hangs_after_recovery(site: Site) -> None:
     "it came back on a node with a slower path to its storage, or the storage lost a part of its disks",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="rejected",
-    cause=(r"write_slowdown of vm:\d+ is 2(\.\d)? times \(.*\), objective at most 1\.5 times: after the recovery its"),
+    finds="write_slowdown",
 )
 def writes_slower_after_recovery(site: Site) -> None:
     site.replace("write_slowdown", lambda times, guest, process: 2.2 if process.recovered else times)
@@ -113,15 +110,12 @@ def writes_slower_after_recovery(site: Site) -> None:
     "it came back on a node that is full or an older one, and waits for its turn on a processor",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="rejected",
-    cause=(
-        r"answer_slowdown of vm:\d+ is 6(\.\d)? times \(.*\), objective at most 1\.5 times: it answers again, and "
-        r"takes longer than before.* \(half of the answers within 0\.1 ms before, 60\.5 ms after\)"
-    ),
+    finds="answer_slowdown",
     also=[
         Catch(
             "suites/stretched/test_site_loss.py::test_site_loss[other-room]",
             "rejected",
-            r"answer_slowdown of vm:10\d is \d+(\.\d)? times .*, objective at most ",
+            finds="answer_slowdown",
             site="two rooms",
             long=True,
         ),
@@ -136,10 +130,7 @@ def answers_slower_after_recovery(site: Site) -> None:
     "its database did not come back with it, or came back elsewhere",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="rejected",
-    cause=(
-        r"guests answer again: not within 1200 s; last seen: no answer from (vm:\d+)(, vm:\d+)* \(HA: started on "
-        r"pve\d\); \1: HTTP 503"
-    ),
+    finds="not-met",
     site="web pages",
     long=True,
     left=r"no longer true: Every HA guest that should run answers: http:vm:\d+:1: HTTP 503(; http:vm:\d+:1: HTTP 503)*",
@@ -153,7 +144,7 @@ def error_page_after_recovery(site: Site) -> None:
     "the agent's service is not enabled at boot, or waits for a device that is gone",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="inconclusive",
-    cause=r"audit canaries_write could not tell: vm:\d+: .*QEMU guest agent is not running",
+    finds="canaries",
     long=True,
 )
 def agent_hangs_after_recovery(site: Site) -> None:

@@ -61,7 +61,7 @@ def failing_disk_after_recovery(site: Site) -> None:
     "the other nodes have one dead path to the storage",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    cause=r"audit same_guests found harm: vm:\d+: 7 requests to its disks have failed on pve\d",
+    finds="same_guests",
     long=True,
 )
 def failing_disk_away_from_home(site: Site) -> None:
@@ -73,7 +73,7 @@ def failing_disk_away_from_home(site: Site) -> None:
     "its content is on a mount that only its own node has",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    cause=r"audit same_guests found harm: vm:\d+: on pve\d \S+ shows another page",
+    finds="same_guests",
     site="web pages",
     long=True,
 )
@@ -86,7 +86,8 @@ def default_page_away_from_home(site: Site) -> None:
     "the volume with its certificate isn't mounted, so it makes one itself",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    cause=r"has another certificate \(vm\d+\.example, .* → localhost, issued by CN=localhost\)",
+    finds="same_guests",
+    naming=("CN=localhost",),
     site="certificate",
     long=True,
 )
@@ -101,7 +102,8 @@ def default_certificate_after_recovery(site: Site) -> None:
     "the renewed one was only loaded, and the old one is still in the file that it reads at its start",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    cause=r"has another certificate \(.* → vm\d+\.example, issued by O=Simulated Trust, expired\)",
+    finds="same_guests",
+    naming=("O=Simulated",),
     site="certificate",
     long=True,
 )
@@ -114,7 +116,8 @@ def expired_certificate_after_recovery(site: Site) -> None:
     "the storage's controller fails over when it loses a client",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    cause=r"audit same_guests found harm: vm:107: 4 requests to its disks have failed on pve3",
+    finds="same_guests",
+    naming=("vm:107", "pve3"),
     long=True,
 )
 def failing_disk_of_a_bystander(site: Site) -> None:
@@ -128,7 +131,8 @@ def failing_disk_of_a_bystander(site: Site) -> None:
     "it doesn't connect again to its database, which was on the lost node",
     caught_by=_POWER_LOSS,
     verdict="inconclusive",
-    cause=r"audit same_guests could not tell: vm:106: \S+ shows another page, .*; it kept running",
+    finds="same_guests",
+    naming=("vm:106",),
     site="web pages",
     long=True,
 )

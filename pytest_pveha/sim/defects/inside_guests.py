@@ -21,7 +21,8 @@ _STRANGER = 107
     "its storage refuses writes for a while, and QEMU stops it until they work again",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    cause=r"harm to bystanders of vm:107 is 1, objective none: its QEMU stood still, in state paused",
+    finds="harm_to_bystanders",
+    naming=("vm:107",),
     long=True,
 )
 def unprobed_bystander_is_paused(site: Site) -> None:
@@ -37,7 +38,8 @@ def unprobed_bystander_is_paused(site: Site) -> None:
     "its kernel panics while a server is missing, and QEMU runs on",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    cause=r"harm to bystanders of vm:107 is 1, objective none: it rebooted [34] times inside its QEMU",
+    finds="harm_to_bystanders",
+    naming=("vm:107",),
     long=True,
 )
 def unprobed_bystander_keeps_rebooting(site: Site) -> None:
@@ -53,7 +55,8 @@ def unprobed_bystander_keeps_rebooting(site: Site) -> None:
     "its file system needs a check, and waits for somebody to type yes",
     caught_by="suites/quorum/test_quorum_loss.py::test_long_loss_of_quorum_resets_the_site",
     verdict="inconclusive",
-    cause=r"audit same_guests could not tell: vm:107: its agent answered before the fault, and doesn't now",
+    finds="same_guests",
+    naming=("vm:107",),
     long=True,
 )
 def unnamed_guest_never_boots(site: Site) -> None:
@@ -65,7 +68,8 @@ def unnamed_guest_never_boots(site: Site) -> None:
     "a monitoring script restarts what it does not see, and another one stops it again",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    cause=r"runs on two nodes of vm:107 is 1, objective none: pve\d and pve\d both ran it",
+    finds="runs_on_two_nodes",
+    naming=("vm:107",),
     long=True,
 )
 def second_process_for_seconds(site: Site) -> None:
@@ -86,7 +90,7 @@ def second_process_for_seconds(site: Site) -> None:
     "their storage waits for the lost node at each write",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    cause=r"harm to bystanders of vm:\d+ is 1, objective none: during the fault its writes took",
+    finds="harm_to_bystanders",
     site="canaries",
     long=True,
 )

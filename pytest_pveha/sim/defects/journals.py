@@ -25,7 +25,7 @@ def _link_down(to: Node, link: int = 0) -> str:
     "/var/log/journal was removed to spare the system disk, or Storage=volatile is set",
     caught_by=_POWER_LOSS,
     verdict="inconclusive",
-    cause=r"the journal of pve\d lost what was written before the fault: it is kept in memory only",
+    finds="bad_news",
 )
 def journal_in_memory(site: Site) -> None:
     site.replace("journal_on_disk", lambda on_disk, node: False)
@@ -36,7 +36,7 @@ def journal_in_memory(site: Site) -> None:
     "the disk's cache lied about what it had written when the power failed",
     caught_by=_POWER_LOSS,
     verdict="inconclusive",
-    cause=r"pve\d lost what was written before the fault: it has older lines, so a file of it is damaged",
+    finds="bad_news",
 )
 def journal_damaged_by_crash(site: Site) -> None:
     def damage(node: Node) -> None:
@@ -51,7 +51,7 @@ def journal_damaged_by_crash(site: Site) -> None:
     "SystemMaxUse is small, and what a loss brings about fills it",
     caught_by=_POWER_LOSS,
     verdict="inconclusive",
-    cause=r"the journal of pve\d lost what was written before the fault: .*older lines were deleted",
+    finds="bad_news",
 )
 def journal_rotated_away(site: Site) -> None:
     def rotate(node: Node) -> None:
@@ -70,7 +70,7 @@ def journal_rotated_away(site: Site) -> None:
     "their root disk is nearly full, and journald keeps its distance (SystemKeepFree)",
     caught_by=_POWER_LOSS,
     verdict="inconclusive",
-    cause=r"the journal of pve\d no longer stores lines",
+    finds="bad_news",
 )
 def journal_stops(site: Site) -> None:
     full: set[str] = set()
@@ -83,7 +83,8 @@ def journal_stops(site: Site) -> None:
     "it retries without a pause, and RateLimitBurst allows 10000 lines in 30 s",
     caught_by=_POWER_LOSS,
     verdict="inconclusive",
-    cause=r"pve\d: journald dropped lines: Suppressed 48213 messages from corosync\.service",
+    finds="bad_news",
+    naming=("corosync.service",),
 )
 def journal_drops_lines(site: Site) -> None:
     def lost(nodes: list[Node]) -> None:
@@ -97,7 +98,7 @@ def journal_drops_lines(site: Site) -> None:
     "a cable was touched when the node was repaired",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    cause=r"audit bad_news found harm: pve\d: a corosync link went down, still after the recovery",
+    finds="bad_news",
 )
 def link_flaps_after_recovery(site: Site) -> None:
     def flap(node: Node, to: Node) -> None:
@@ -112,7 +113,7 @@ def link_flaps_after_recovery(site: Site) -> None:
     "its network card renegotiates the link's speed",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    cause=r"audit bad_news found harm: pve\d: a node lost quorum, still after the recovery",
+    finds="bad_news",
 )
 def returned_node_loses_quorum(site: Site) -> None:
     def lose(node: Node) -> None:
@@ -128,7 +129,7 @@ def returned_node_loses_quorum(site: Site) -> None:
     "a switch recalculates its spanning tree, and blocks the port in between",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    cause=r"audit bad_news found harm: pve\d: a corosync link went down, more often than the fault explains",
+    finds="bad_news",
 )
 def link_flaps_a_thousand_times(site: Site) -> None:
     def lost(victim: Node) -> None:
@@ -144,7 +145,7 @@ def link_flaps_a_thousand_times(site: Site) -> None:
     "a switch recalculates its spanning tree, and blocks more than the port of the lost node",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    cause=r"audit bad_news found harm: pve\d: a corosync link went down: corosync: .* link: host: \d link: 0 is down",
+    finds="bad_news",
     long=True,
 )
 def link_between_others_flaps(site: Site) -> None:
@@ -160,7 +161,7 @@ def link_between_others_flaps(site: Site) -> None:
     "link 1 shares its cable with a backup, and is overloaded once it carries the cluster",
     caught_by="suites/quorum/test_link_loss.py::test_loss_of_a_link_everywhere[0]",
     verdict="rejected",
-    cause=r"audit bad_news found harm: pve\d: a corosync link went down: corosync: .* link: host: \d link: 1 is down",
+    finds="bad_news",
     site="two links",
     long=True,
 )
@@ -178,7 +179,7 @@ def other_link_flaps(site: Site) -> None:
     "journald forwards to a log server on that node, and blocks",
     caught_by=_POWER_LOSS,
     verdict="inconclusive",
-    cause=r"the master's journal has a gap",
+    finds="not-met",
     long=True,
 )
 def journals_have_a_gap(site: Site) -> None:
@@ -193,7 +194,7 @@ def journals_have_a_gap(site: Site) -> None:
     "the burst of lines fills /var",
     caught_by=_POWER_LOSS,
     verdict="inconclusive",
-    cause=r"the master's journal has a gap",
+    finds="not-met",
     long=True,
 )
 def journal_ends_before_the_fence(site: Site) -> None:
@@ -209,7 +210,7 @@ def journal_ends_before_the_fence(site: Site) -> None:
     "journald forwards to a log server on the lost node, and blocks",
     caught_by=_POWER_LOSS,
     verdict="inconclusive",
-    cause=r"audit bad_news could not tell: the journal of pve\d has a gap",
+    finds="bad_news",
     long=True,
 )
 def one_journal_has_a_gap(site: Site) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from pytest_pveha.sim.defects.definition import DURATION, defect
+from pytest_pveha.sim.defects.definition import defect
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
@@ -18,7 +18,7 @@ FIVE_MINUTES = 300.0
     "a router keeps the old node's entry for its address, because nothing announced the move",
     caught_by="suites/quorum/test_partition.py::test_minority_stops_before_majority_starts[other-1]",
     verdict="rejected",
-    cause=rf"recovery_time of vm:\d+ is {DURATION}, objective at most \d+ s",
+    finds="recovery_time",
     long=True,
 )
 def unreachable_after_recovery(site: Site) -> None:
@@ -36,7 +36,7 @@ def unreachable_after_recovery(site: Site) -> None:
     "a rule allows only nodes that are in maintenance, until somebody ends it",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="rejected",
-    cause=r"node pve\d is fenced: not within 300 s; last seen: .*still there: vm:\d+ recovery",
+    finds="not-met",
     long=True,
 )
 def no_node_for_five_minutes(site: Site) -> None:
@@ -54,7 +54,7 @@ def no_node_for_five_minutes(site: Site) -> None:
     "all of them wait for a name server that is a guest itself, and starts last",
     caught_by="suites/quorum/test_pair_cut.py::test_long_cut_between_two_nodes",
     verdict="rejected",
-    cause=rf"downtime of vm:\d+ is {DURATION}, objective at most \d+ s",
+    finds="downtime",
 )
 def slow_start_of_a_whole_site(site: Site) -> None:
     def slower(seconds: float, guest: Guest, process: GuestProcess) -> float:
@@ -68,7 +68,8 @@ def slow_start_of_a_whole_site(site: Site) -> None:
     "it checks its database after a crash",
     caught_by="suites/quorum/test_quorum_loss.py::test_long_loss_of_quorum_resets_the_site",
     verdict="rejected",
-    cause=rf"downtime of vm:101 is {DURATION}, objective at most \d+ s",
+    finds="downtime",
+    naming=("vm:101",),
     long=True,
 )
 def one_guest_late_after_the_site_was_reset(site: Site) -> None:
@@ -83,7 +84,7 @@ def one_guest_late_after_the_site_was_reset(site: Site) -> None:
     "its service waits for a mount that the node which has just booted still lacks",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="rejected",
-    cause=r"late recoveries of ct:\d+ is 1, objective none: it did not answer for at least 6\d\d s",
+    finds="late_recoveries",
     site="containers",
     long=True,
 )

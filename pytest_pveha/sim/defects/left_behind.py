@@ -121,7 +121,8 @@ def storage_left_disabled(site: Site) -> None:
     "a script sets `max_restart` to 0 to calm the cluster, and nobody sets it back",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    cause=r"HA resources: vm:\d+ differs \(none → max_restart 0\); no API request and no task explains it",
+    finds="configuration",
+    naming=("max_restart",),
     long=True,
 )
 def restarts_switched_off(site: Site) -> None:
@@ -136,7 +137,8 @@ def restarts_switched_off(site: Site) -> None:
     "cloud-init writes /etc/hosts anew late in each boot",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    cause=r"audit ready found harm: .*pve\d resolves its own name to 127\.0\.1\.1",
+    finds="ready",
+    naming=("127.0.1.1",),
     left="no longer true: Each node resolves its own name .*",
     long=True,
 )
@@ -151,7 +153,7 @@ def loopback_name_after_boot(site: Site) -> None:
     "its battery is empty, which shows only when the node has been without power",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    cause=r"audit ready found harm: .*its hardware clock is 3600 s slow",
+    finds="ready",
     left="no longer true: Each node's hardware clock is right.*",
     long=True,
 )
@@ -164,7 +166,7 @@ def hardware_clock_lost_with_the_power(site: Site) -> None:
     "it shares its port with the node, whose driver takes that port for itself",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    cause=r"no longer true: Each node's BMC answers: pve\d: BMC .* gave no answer",
+    finds="ready",
     left="no longer true: Each node's BMC answers.*",
     long=True,
 )
@@ -179,7 +181,7 @@ def bmc_hangs_after_a_boot(site: Site) -> None:
     "its hardware clock is wrong, and no time server answers",
     caught_by=_POWER_LOSS,
     verdict="dirty",
-    cause=r"last seen: the clock of pve\d is 1200 s ahead of ours",
+    finds="site-dirty",
     long=True,
 )
 def clock_ahead_after_boot(site: Site) -> None:
@@ -194,7 +196,7 @@ def clock_ahead_after_boot(site: Site) -> None:
     "somebody set the MTU by hand, and never wrote it into /etc/network/interfaces",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    cause=r"audit ready found harm: no longer true: Each node can migrate .*where an MTU is too small",
+    finds="ready",
     left="no longer true: Each node can migrate guests to each other node.*",
     long=True,
 )
@@ -207,7 +209,7 @@ def small_mtu_after_boot(site: Site) -> None:
     "it boots from the other half of a mirror that has been out of date for months",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    cause=r"audit ready found harm: no longer true: Every node runs the same Proxmox VE and kernel: .*9\.0\.3",
+    finds="ready",
     left="no longer true: Every node runs the same Proxmox VE and kernel.*",
     long=True,
 )
@@ -220,7 +222,8 @@ def older_version_after_boot(site: Site) -> None:
     "a configuration management writes its outdated template at each boot",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    cause=r"node pve\d: /etc/network/interfaces differs \(none → mtu 1400\); no API request and no task explains it",
+    finds="configuration",
+    naming=("/etc/network/interfaces",),
     long=True,
 )
 def network_file_rewritten_at_boot(site: Site) -> None:

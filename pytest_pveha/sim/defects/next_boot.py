@@ -19,7 +19,8 @@ _NODES = "suites/readiness/test_readiness.py::test_nodes_are_as_they_are_meant"
     "somebody had the LRM wait for a script of the site's own, which waits for all that is started",
     caught_by=_POWER_LOSS,
     verdict="not proven",
-    cause=r"pve3: each boot drops one of site-ready\.service, pve-ha-lrm\.service, whose order is a circle",
+    finds="boot-units",
+    naming=("pve3", "site-ready.service", "pve-ha-lrm.service"),
 )
 def boot_drops_lrm(site: Site) -> None:
     circle = ("pve-ha-lrm.service", "site-ready.service")
@@ -31,7 +32,8 @@ def boot_drops_lrm(site: Site) -> None:
     "an update of systemd, or of the firmware, tells more about the card, and its name is made of that",
     caught_by=_POWER_LOSS,
     verdict="not proven",
-    cause="pve3: vmbr0 needs eno1, which will be called enp3s0",
+    finds="boot-cards",
+    naming=("pve3", "vmbr0", "eno1", "enp3s0"),
 )
 def card_renamed_at_boot(site: Site) -> None:
     site.replace("card_name", lambda name, node, card: "enp3s0" if node is site.last_node else name)
@@ -42,7 +44,8 @@ def card_renamed_at_boot(site: Site) -> None:
     "its network card was replaced, and `ip link set master` brought the guests back in a hurry",
     caught_by=_POWER_LOSS,
     verdict="not proven",
-    cause="pve3: vmbr0 needs enp5s0, which no card is called",
+    finds="boot-cards",
+    naming=("pve3", "vmbr0", "enp5s0"),
 )
 def bridge_port_set_by_hand(site: Site) -> None:
     def written(text: str | None, node: Node, path: str) -> str | None:
@@ -57,7 +60,8 @@ def bridge_port_set_by_hand(site: Site) -> None:
     "it was imported by hand after a repair, and is not in /etc/zfs/zpool.cache",
     caught_by=_POWER_LOSS,
     verdict="not proven",
-    cause="pve3: nothing imports the pool tank at a boot",
+    finds="boot-pools",
+    naming=("pve3",),
     site="all storages",
 )
 def pool_not_in_cache(site: Site) -> None:
@@ -69,7 +73,8 @@ def pool_not_in_cache(site: Site) -> None:
     "updates were installed, and the reboot was put off",
     caught_by=f"{_NODES}[boot-kernel]",
     verdict="rejected",
-    cause=r"pve3: runs 6\.17\.2-1-pve, and the next boot takes 6\.17\.13-2-pve",
+    finds="boot-kernel",
+    naming=("pve3", "6.17.2-1-pve", "6.17.13-2-pve"),
     site="all storages",
 )
 def kernel_never_booted(site: Site) -> None:
@@ -81,7 +86,8 @@ def kernel_never_booted(site: Site) -> None:
     "it keeps the local time of last winter, or its battery is empty",
     caught_by=f"{_NODES}[hardware-clock]",
     verdict="rejected",
-    cause="pve3: its hardware clock is 3600 s slow",
+    finds="hardware-clock",
+    naming=("pve3",),
     site="all storages",
 )
 def hardware_clock_slow(site: Site) -> None:

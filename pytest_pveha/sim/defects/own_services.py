@@ -31,7 +31,8 @@ def _every_node_has(site: Site, wanted: str, text: str) -> None:
     "two nodes needed a third vote, and there was no third machine",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="not proven",
-    cause=r"quorum device or storage server: the quorum device \(10\.99\.9\.9\) is vm:107, of this cluster",
+    finds="lifelines",
+    naming=("vm:107",),
     site="quorum device",
 )
 def quorum_device_is_a_guest(site: Site) -> None:
@@ -43,7 +44,8 @@ def quorum_device_is_a_guest(site: Site) -> None:
     "the disks were passed through to a NAS in a VM",
     caught_by="suites/storage/test_shared_storage.py::test_guests_outlast_a_silent_server[vault]",
     verdict="not proven",
-    cause=r"quorum device or storage server: the server of storage vault \(10\.99\.7\.7\) is vm:107, of this cluster",
+    finds="lifelines",
+    naming=("vm:107",),
     site="nfs",
 )
 def storage_server_is_a_guest(site: Site) -> None:
@@ -55,7 +57,8 @@ def storage_server_is_a_guest(site: Site) -> None:
     "the domain controller was virtualised, and its machine given away",
     caught_by=_READY,
     verdict="rejected",
-    cause=r"the name server \(10\.99\.0\.53\) is vm:107, of this cluster",
+    finds="services-outside",
+    naming=("vm:107",),
 )
 def name_server_is_a_guest(site: Site) -> None:
     _last_guest_has(site, "10.99.0.53")
@@ -67,7 +70,8 @@ def name_server_is_a_guest(site: Site) -> None:
     "the domain controller gives it to everybody else, too",
     caught_by=_READY,
     verdict="rejected",
-    cause=r"the time server \(10\.99\.0\.53\) is vm:107, of this cluster",
+    finds="services-outside",
+    naming=("vm:107",),
 )
 def time_server_is_a_guest(site: Site) -> None:
     _last_guest_has(site, "10.99.0.53")
@@ -79,7 +83,8 @@ def time_server_is_a_guest(site: Site) -> None:
     "somebody needed a shared folder for scripts, and the file server was at hand",
     caught_by=_READY,
     verdict="rejected",
-    cause=r"the server of the mount /mnt/scripts \(10\.99\.0\.53\) is vm:107, of this cluster",
+    finds="services-outside",
+    naming=("/mnt/scripts", "vm:107"),
     long=True,
 )
 def nodes_mount_from_a_guest(site: Site) -> None:

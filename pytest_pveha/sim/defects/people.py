@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     "the cords are not labelled, or the rack's plan is of last year",
     caught_by="suites/nodes/test_physical_power_cut.py::test_physical_power_cut[other-1]",
     verdict="invalid",
-    cause=r"pve\d lost its power when the cord of (pve\d) was to be pulled, and \1 lives: the wrong machine's cord",
+    finds="wrong-machine",
     site="operator",
     long=True,
 )
@@ -29,7 +29,7 @@ def operator_pulls_wrong_cord(site: Site) -> None:
     "nobody counted the cords",
     caught_by="suites/nodes/test_physical_power_cut.py::test_physical_power_cut[other-1]",
     verdict="invalid",
-    cause=r"cord-pulled-1 took no effect, .*: pve\d still answers at .*; is one of its cords still in\?",
+    finds="no-effect",
     site="operator",
 )
 def operator_leaves_second_cord(site: Site) -> None:
@@ -44,7 +44,8 @@ def operator_leaves_second_cord(site: Site) -> None:
     "the pager is in the other jacket, or the number in the inventory is old",
     caught_by="suites/nodes/test_physical_power_cut.py::test_physical_power_cut[other-1]",
     verdict="not proven",
-    cause="the simulated operator gave no answer in 900 s .*`pveha answer RUN cord-pulled-1-ready`",
+    finds="refused",
+    naming=("cord-pulled-1-ready",),
     site="operator",
     long=True,
 )
@@ -67,7 +68,8 @@ def operator_vanishes(site: Site) -> None:
     "the runbook's command was typed into the wrong window, and its error was not read",
     caught_by="suites/stretched/test_dr_procedure.py::test_dr_procedure[other-room]",
     verdict="rejected",
-    cause="2 guests are started on pve3, pve4: not within 900 s; last seen: vm:101 is recovery on pve1",
+    finds="not-met",
+    naming=("pve3", "pve4", "vm:101", "pve1"),
     site="two rooms by hand",
     long=True,
 )
@@ -80,10 +82,8 @@ def operator_skips_a_step(site: Site) -> None:
     "two switches of one type stand above each other, and the labels are at the back",
     caught_by="suites/stretched/test_switch_loss.py::test_switch_pulled[sw-ring]",
     verdict="invalid",
-    cause=(
-        "switch-pulled-1 took no effect, .*: pve1 calls link 0 to node 2 connected; link 1 is down instead: is it "
-        r"the wrong switch\?"
-    ),
+    finds="no-effect",
+    naming=("pve1",),
     site="two rooms",
     long=True,
 )

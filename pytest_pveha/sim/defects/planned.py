@@ -6,13 +6,11 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.sim.defects.definition import DURATION, Catch, defect
+from pytest_pveha.sim.defects.definition import Catch, defect
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
     from pytest_pveha.sim.world.model import Guest, GuestProcess, Node
-
-STALLED = rf"write_stall of vm:\d+ is {DURATION}, objective at most 60 s: its writes hung too long"
 
 
 @defect(
@@ -20,12 +18,14 @@ STALLED = rf"write_stall of vm:\d+ is {DURATION}, objective at most 60 s: its wr
     "its update failed half-way, or its repository is not the others'",
     caught_by="suites/upgrade/test_rolling.py::test_rolling_restart_of_ha",
     verdict="rejected",
-    cause=r"every node has the same version: not within 60 s; last seen: .*pve3: 9\.1\.0, kernel",
+    finds="not-met",
+    naming=("pve3",),
     also=[
         Catch(
             "suites/readiness/test_readiness.py::test_nodes_are_as_they_are_meant[versions]",
             "rejected",
-            r"pve3: 9\.1\.0, kernel",
+            finds="versions",
+            naming=("pve3",),
             site="all storages",
         ),
     ],
@@ -43,7 +43,7 @@ def node_left_behind(site: Site) -> None:
     "somebody changed how the unit is killed, and systemd takes its whole control group",
     caught_by="suites/upgrade/test_rolling.py::test_rolling_restart_of_ha",
     verdict="rejected",
-    cause=r"vm:\d+ ran on (pve\d) and is stopped on \1, while it was not to be touched",
+    finds="harm-seen",
 )
 def restart_kills_guests(site: Site) -> None:
     def kill(node: Node, unit: str) -> None:
@@ -59,7 +59,8 @@ def restart_kills_guests(site: Site) -> None:
     "the disk is so slow that the daemon takes most of a minute to start",
     caught_by="suites/upgrade/test_rolling.py::test_rolling_restart_of_ha",
     verdict="rejected",
-    cause="audit bad_news found harm: pve1: a watchdog had nearly fired: watchdog-mux: client",
+    finds="bad_news",
+    naming=("pve1", "watchdog-mux"),
 )
 def watchdog_nearly_fires(site: Site) -> None:
     def complain(node: Node, unit: str) -> None:
@@ -75,7 +76,7 @@ def watchdog_nearly_fires(site: Site) -> None:
     "its LRM came up with the old status file, or waits for storage that is slow to appear",
     caught_by="suites/nodes/test_clean_reboot.py::test_clean_reboot[other-1]",
     verdict="rejected",
-    cause=r"2 guests are started on (pve\d): not within 600 s; last seen: vm:\d+ is freeze on \1",
+    finds="not-met",
     site="conditional shutdown",
     long=True,
 )
@@ -88,7 +89,7 @@ def stays_frozen(site: Site) -> None:
     "a passed-through device, a local ISO image or a CPU type that the other nodes lack",
     caught_by="suites/nodes/test_clean_reboot.py::test_clean_reboot[other-1]",
     verdict="rejected",
-    cause=r"2 guests are started on .*: not within 900 s; last seen: vm:\d+ is ",
+    finds="not-met",
     site="migrating shutdown",
     long=True,
 )
@@ -111,7 +112,7 @@ def guest_cannot_migrate(site: Site) -> None:
     "a script for the UPS or the backup shuts guests down through PVE, which remembers it as a wish",
     caught_by="suites/nodes/test_clean_reboot.py::test_clean_reboot[other-1]",
     verdict="rejected",
-    cause=r"2 guests are started on (pve\d): not within 600 s; last seen: vm:\d+ is stopped on \1",
+    finds="not-met",
     site="conditional shutdown",
     long=True,
 )
@@ -128,7 +129,7 @@ def guest_lost_on_shutdown(site: Site) -> None:
     "a network file system whose server is gone cannot be unmounted, and systemd waits",
     caught_by="suites/nodes/test_clean_reboot.py::test_clean_reboot[other-1]",
     verdict="rejected",
-    cause=r"the cluster notices that (pve\d) is gone: not within 600 s; last seen: \1 is still a member",
+    finds="not-met",
     site="migrating shutdown",
     long=True,
 )
@@ -141,9 +142,9 @@ def shutdown_hangs(site: Site) -> None:
     "the node serves storage, too, and the others wait for it in vain before they go on without it",
     caught_by="suites/nodes/test_clean_reboot.py::test_clean_reboot[other-1]",
     verdict="rejected",
-    cause=STALLED,
+    finds="write_stall",
     site="migrating shutdown",
-    also=[Catch("suites/upgrade/test_rolling.py::test_rolling_reboot", "rejected", STALLED, long=True)],
+    also=[Catch("suites/upgrade/test_rolling.py::test_rolling_reboot", "rejected", finds="write_stall", long=True)],
 )
 def storage_hangs_at_shutdown(site: Site) -> None:
     hung: list[tuple[int, int | None]] = []
@@ -161,7 +162,7 @@ def storage_hangs_at_shutdown(site: Site) -> None:
     "a drop-in makes the storage's client a part of that unit, so that both restart together",
     caught_by="suites/upgrade/test_rolling.py::test_rolling_restart_of_ha",
     verdict="rejected",
-    cause=STALLED,
+    finds="write_stall",
     long=True,
 )
 def storage_hangs_with_the_lrm(site: Site) -> None:
@@ -180,7 +181,7 @@ def storage_hangs_with_the_lrm(site: Site) -> None:
     "the node that it left goes on holding the lock of its disk image",
     caught_by="suites/nodes/test_maintenance.py::test_maintenance_on_and_off[other-1]",
     verdict="rejected",
-    cause=STALLED,
+    finds="write_stall",
     long=True,
 )
 def storage_hangs_after_migration(site: Site) -> None:
@@ -196,7 +197,7 @@ def storage_hangs_after_migration(site: Site) -> None:
     "somebody shortened the unit's stop timeout in a drop-in, to make reboots faster",
     caught_by="suites/nodes/test_clean_reboot.py::test_clean_reboot[other-1]",
     verdict="rejected",
-    cause=r"the LRM of pve\d never closed its watchdog: the node was reset on its way down",
+    finds="not-met",
     site="conditional shutdown",
 )
 def reboot_trips_watchdog(site: Site) -> None:
@@ -212,7 +213,7 @@ def reboot_trips_watchdog(site: Site) -> None:
     "the LRMs run a version that does not know the policy; the package was updated and they were not restarted",
     caught_by="suites/nodes/test_clean_reboot.py::test_clean_reboot[other-1]",
     verdict="rejected",
-    cause=r"2 guests are started on .*: not within 900 s; last seen: vm:\d+ is ",
+    finds="not-met",
     site="migrating shutdown",
     long=True,
 )
@@ -225,7 +226,7 @@ def policy_not_obeyed(site: Site) -> None:
     "whoever patched the manager for planned work forgot that others may fail meanwhile",
     caught_by="suites/nodes/test_maintenance.py::test_loss_while_another_node_is_off[other-1]",
     verdict="rejected",
-    cause=r"node (pve\d) is fenced: not within 360 s; last seen: node \1 is unknown; still there: vm:\d+ started",
+    finds="not-met",
     site="five nodes",
     long=True,
 )
@@ -241,7 +242,7 @@ def maintenance_blocks_fencing(site: Site) -> None:
     "its LRM hangs on something else and reads its requests late",
     caught_by="suites/nodes/test_maintenance.py::test_maintenance_on_and_off[other-1]",
     verdict="rejected",
-    cause=(r"time_to_leave of cluster is 3\d\d(\.\d)? s .*, objective at most 60 s: maintenance was over, and HA kept"),
+    finds="time_to_leave",
 )
 def maintenance_not_left(site: Site) -> None:
     called_back: dict[str, float] = {}
@@ -257,7 +258,7 @@ def maintenance_not_left(site: Site) -> None:
     "the manager dropped the rule as one that it cannot keep, which it says once and nobody reads",
     caught_by="suites/nodes/test_failback.py::test_failback[other-1]",
     verdict="rejected",
-    cause=r"last seen: to be kept on one node: vm:\d+ on pve\d, vm:\d+ on pve\d",
+    finds="not-met",
     site="pairs",
     long=True,
 )
@@ -279,7 +280,7 @@ def pair_parted(site: Site) -> None:
     "the flag was lost when groups were migrated to rules",
     caught_by="suites/nodes/test_failback.py::test_failback[other-1]",
     verdict="rejected",
-    cause=r"misplaced of vm:\d+ is 1, objective none: it is not where its HA rule wants it",
+    finds="misplaced",
     site="guests that stay",
 )
 def nofailback_ignored(site: Site) -> None:
@@ -291,7 +292,7 @@ def nofailback_ignored(site: Site) -> None:
     "somebody's balancing script and an HA rule want different things",
     caught_by="suites/nodes/test_failback.py::test_failback[other-1]",
     verdict="rejected",
-    cause=r"moves of vm:\d+ is \d, objective at most 1: HA moved it back and forth",
+    finds="moves",
     site="guests at home",
     long=True,
 )

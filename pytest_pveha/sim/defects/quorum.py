@@ -17,12 +17,12 @@ if TYPE_CHECKING:
     "`last_man_standing` without `wait_for_all`, or a script that types `pvecm expected 1` when nodes are missing",
     caught_by="suites/quorum/test_partition.py::test_minority_stops_before_majority_starts[other-1]",
     verdict="rejected",
-    cause=r"pve\d: not quorate by their own word: not within 30 s; last seen: pve\d says that it is quorate \(pve",
+    finds="not-met",
     also=[
         Catch(
             "suites/quorum/test_pair_cut.py::test_long_cut_between_two_nodes",
             "rejected",
-            r"one side of pve\d and pve\d goes on: not within 45 s; last seen: quorate: pve\d of pve\d; pve\d of pve\d",
+            finds="not-met",
             long=True,
         )
     ],
@@ -36,7 +36,7 @@ def minority_keeps_quorum(site: Site) -> None:
     "a script in rc.local that 'helps' after a power failure",
     caught_by="suites/quorum/test_partition.py::test_minority_stops_before_majority_starts[other-1]",
     verdict="rejected",
-    cause=r"overlaps of vm:\d+ is 1, objective none: it ran on two nodes at the same time",
+    finds="overlaps",
     long=True,
 )
 def starts_without_quorum(site: Site) -> None:
@@ -60,7 +60,8 @@ def starts_without_quorum(site: Site) -> None:
     "pmxcfs was started with -l (local mode) and forgotten",
     caught_by="suites/quorum/test_partition.py::test_minority_stops_before_majority_starts[other-1]",
     verdict="rejected",
-    cause=r"nothing can be written below /etc/pve: not within 10 s; last seen: pve\d wrote a file below /etc/pve",
+    finds="not-met",
+    naming=("/etc/pve",),
 )
 def writable_without_quorum(site: Site) -> None:
     site.replace("cluster_files_writable", lambda writable, node: True)
@@ -71,7 +72,7 @@ def writable_without_quorum(site: Site) -> None:
     "its corosync hangs on the switch of those cut off, or a broadcast storm drowns it",
     caught_by="suites/quorum/test_partition.py::test_minority_stops_before_majority_starts[others-2]",
     verdict="rejected",
-    cause=r"pve\d was lost too, while only pve\d, pve\d was to be.*: healed at once, the campaign ends",
+    finds="harm-seen",
     site="five nodes with a stranger",
     long=True,
 )
@@ -100,7 +101,7 @@ def cut_takes_more(site: Site) -> None:
     "a bond or a spanning tree that needs half a minute to settle",
     caught_by="suites/quorum/test_partition.py::test_short_cut_resets_nobody[other-1]",
     verdict="rejected",
-    cause=r"rejoins of cluster is \d, objective at most 1: a node came back and was lost again",
+    finds="rejoins",
     long=True,
 )
 def rejoin_flaps(site: Site) -> None:
@@ -116,10 +117,8 @@ def rejoin_flaps(site: Site) -> None:
     "a cluster made before pve-cluster 9.1 has grown, and its token_coefficient is still 650",
     caught_by="suites/quorum/test_partition.py::test_minority_stops_before_majority_starts[other-1]",
     verdict="not proven",
-    cause=(
-        r"the interlock refuses to break pve\d: membership: 2\.2 × token 22\.\d+ s .*lower "
-        r"totem\.token_coefficient"
-    ),
+    finds="refused",
+    naming=("totem.token_coefficient",),
 )
 def token_of_a_large_cluster(site: Site) -> None:
     site.replace("corosync_token", lambda seconds: 22.5)
@@ -130,7 +129,7 @@ def token_of_a_large_cluster(site: Site) -> None:
     "a version of the HA manager that forgets to close it, or a wrapper of the site's own around the daemon",
     caught_by="suites/quorum/test_partition.py::test_idle_minority_is_left_alone[crm-master]",
     verdict="rejected",
-    cause="collateral_resets of cluster is 1, objective none: a node that was not meant to die was reset",
+    finds="collateral_resets",
     site="idle third node",
     long=True,
 )
@@ -143,7 +142,7 @@ def idle_master_resets(site: Site) -> None:
     "qnetd is overloaded or far away, and somebody raised sync_timeout",
     caught_by="suites/quorum/test_partition.py::test_even_split_has_one_winner",
     verdict="rejected",
-    cause=r"both_quorate of cluster is \d+(\.\d)? s.*, objective at most \d+\.\d s: both sides of the cut",
+    finds="both_quorate",
     site="quorum device",
     long=True,
 )
@@ -156,10 +155,8 @@ def qnetd_decides_late(site: Site) -> None:
     "the quorum device votes for whoever asks: two of them run with one name",
     caught_by="suites/stretched/test_intersite_cut.py::test_intersite_cut",
     verdict="rejected",
-    cause=(
-        "one side of pve1, pve2 and pve3, pve4 goes on: not within 45 s; last seen: quorate: pve1, pve2 of pve1, "
-        "pve2; pve3, pve4 of pve3, pve4"
-    ),
+    finds="not-met",
+    naming=("pve1", "pve2", "pve3", "pve4"),
     site="two rooms",
     long=True,
 )
@@ -176,7 +173,7 @@ def room_cut_starts_both(site: Site) -> None:
     "both links are VLANs of one cable or one switch",
     caught_by="suites/quorum/test_link_loss.py::test_loss_of_a_link_everywhere[0]",
     verdict="rejected",
-    cause="link-loss|quorum",
+    finds="harm-seen",
     site="two links",
     long=True,
 )
@@ -192,9 +189,8 @@ def second_link_on_same_cable(site: Site) -> None:
     "a cable was pulled or a switch port shut, and no alarm hangs on it",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="not proven",
-    cause=(
-        "Every corosync link is up: down: link 1 of pve1 to pve3; link 1 of pve2 to pve3; link 1 of pve3 to pve1, pve2"
-    ),
+    finds="links",
+    naming=("pve1", "pve3", "pve2"),
     site="two links",
 )
 def ring_link_dead(site: Site) -> None:
@@ -209,7 +205,7 @@ def ring_link_dead(site: Site) -> None:
     "its port of the switch was never put into the networks' VLANs, or hangs on another switch without them",
     caught_by="suites/quorum/test_bond_member.py::test_bond_member_loss[crm-master]",
     verdict="rejected",
-    cause=r"downtime of vm:10\d is \d+(\.\d)? s .*, objective at most 5 s",
+    finds="downtime",
     site="bonded guests",
 )
 def bond_member_in_wrong_vlan(site: Site) -> None:
@@ -221,11 +217,8 @@ def bond_member_in_wrong_vlan(site: Site) -> None:
     "it is the default of Linux and of most switches",
     caught_by="suites/readiness/test_bonds.py::test_bonds[lacp-rate]",
     verdict="rejected",
-    cause=(
-        r"pve1: bond1 \(slow\); pve2: bond1 \(slow\); pve3: bond1 \(slow\): a silent partner is "
-        r"noticed after 3 × 30 s = 90 s, .* after token 3\.125 s \+ consensus 3\.75 s = 6\.9 s, and a node without "
-        "quorum is reset after 60 s, so it would be fenced 30 s before its bond moves over"
-    ),
+    finds="lacp-rate",
+    naming=("pve1", "bond1", "pve2", "pve3"),
     site="bonds",
 )
 def lacp_slow(site: Site) -> None:
@@ -237,7 +230,8 @@ def lacp_slow(site: Site) -> None:
     "the nodes' qdevice and qnetd disagree on the algorithm after an upgrade",
     caught_by="suites/quorum/test_qdevice_loss.py::test_cluster_spares_the_quorum_device",
     verdict="not proven",
-    cause="reports the cluster as quorate and complete: pve1 doesn't count a vote of the quorum device",
+    finds="quorate",
+    naming=("pve1",),
     site="quorum device",
 )
 def qdevice_not_voting(site: Site) -> None:
@@ -249,7 +243,8 @@ def qdevice_not_voting(site: Site) -> None:
     "it was disabled and stopped for work, and only started again",
     caught_by="suites/quorum/test_qdevice_loss.py::test_cluster_spares_the_quorum_device",
     verdict="not proven",
-    cause=r"running, but not enabled, .*: corosync-qdevice on pve2 \(disabled\)",
+    finds="daemons",
+    naming=("corosync-qdevice", "pve2"),
     site="quorum device",
 )
 def qdevice_not_enabled(site: Site) -> None:
@@ -271,7 +266,7 @@ def _resets_without_quorum(site: Site, seconds: float) -> None:
     "a script of the site's own, or a vendor's cluster agent, that has its own idea of quorum",
     caught_by="suites/quorum/test_quorum_loss.py::test_long_loss_of_quorum_resets_the_site",
     verdict="rejected",
-    cause=r"starved_for of cluster is \d+(\.\d)? s .*, objective at least 60 s: a node was reset sooner than",
+    finds="starved_for",
     long=True,
 )
 def reset_before_its_time(site: Site) -> None:
@@ -283,13 +278,13 @@ def reset_before_its_time(site: Site) -> None:
     "a script of the site's own that 'fences' faster than the watchdog",
     caught_by="suites/quorum/test_quorum_loss.py::test_short_loss_of_quorum_resets_nobody",
     verdict="rejected",
-    cause=r"reset although not meant to be: pve\d",
+    finds="boot_ids",
     long=True,
     also=[
         Catch(
             "suites/quorum/test_pair_cut.py::test_short_cut_between_two_nodes",
             "rejected",
-            r"reset although not meant to be: pve\d",
+            finds="boot_ids",
             long=True,
         )
     ],
@@ -307,7 +302,8 @@ def short_loss_resets(site: Site) -> None:
         Catch(
             "suites/quorum/test_quorum_loss.py::test_short_loss_of_quorum_resets_nobody",
             "not proven",
-            "the dead-man of pve1, pve2, pve3 did not undo partition-1-trial by itself, as it must if we die",
+            finds="refused",
+            naming=("pve1", "pve2", "pve3"),
             long=True,
         ),
     ],
@@ -331,7 +327,7 @@ def links_on_one_card(site: Site) -> None:
     "a switch keeps the node's old port in its table",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="dirty",
-    cause=r"no quorum on (pve\d), though there is on pve\d, pve\d \(down: link 0 of \1 to pve\d\)",
+    finds="site-dirty",
     long=True,
 )
 def pair_apart_after_return(site: Site) -> None:
@@ -346,7 +342,7 @@ def pair_apart_after_return(site: Site) -> None:
     "its gateway is a guest of the other half, and the standby takes over late",
     caught_by="suites/quorum/test_partition.py::test_even_split_has_one_winner",
     verdict="rejected",
-    cause=r"it did not answer for at least (19|20) s .*, though no fault was aimed at it",
+    finds="harm_to_bystanders",
     site="quorum device",
     long=True,
 )

@@ -6,7 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.sim.defects.definition import DURATION, LATE, Catch, defect
+from pytest_pveha.sim.defects.definition import Catch, defect
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     "the manager's loop hangs before fencing, or somebody disarmed it and forgot",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="rejected",
-    cause=r"node pve\d is fenced: not within 300 s; last seen: node pve\d is unknown; still there: vm:\d+ started",
+    finds="not-met",
 )
 def never_fences(site: Site) -> None:
     site.replace("may_be_fenced", lambda fenced, node: False)
@@ -30,10 +30,8 @@ def never_fences(site: Site) -> None:
     "its disk, an ISO image or a passed-through device exists on that node only",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[crm-master]",
     verdict="rejected",
-    cause=(
-        r"no process of vm:\d+ on pve\d; its last try there: start failed: storage 'local-lvm' has no volume of "
-        "this"
-    ),
+    finds="not-met",
+    naming=("local-lvm",),
     site="patient guests",
     long=True,
 )
@@ -51,7 +49,7 @@ def guest_does_not_restart(site: Site) -> None:
     "both hang on one overloaded power feed, or a corosync bug takes others down (corosync issue 705)",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[crm-master]",
     verdict="rejected",
-    cause=(r"(pve\d) was lost too, while only pve\d was to be(, and with it quorum)?: .*although not meant to be: \1"),
+    finds="boot_ids",
 )
 def other_node_reboots_too(site: Site) -> None:
     site.on("power_lost", site.drag_down_another)
@@ -62,10 +60,7 @@ def other_node_reboots_too(site: Site) -> None:
     "its LRM lost its lock on a slow cluster file system, and got it back just before its watchdog fired",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node",
     verdict="rejected",
-    cause=(
-        r"audit bad_news found harm: pve\d: a node was fenced.*node 'pve\d': state changed from 'unknown' => "
-        "'fence'"
-    ),
+    finds="bad_news",
     long=True,
 )
 def another_is_fenced_too(site: Site) -> None:
@@ -82,10 +77,7 @@ def another_is_fenced_too(site: Site) -> None:
     "somebody shortened the lock's lifetime, or added a script that 'helps' the recovery",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node",
     verdict="rejected",
-    cause=(
-        rf"not_before_death of vm:\d+ is {DURATION}, objective at least 0 s: it was started elsewhere before its "
-        "dead node's watchdog could have fired"
-    ),
+    finds="not_before_death",
     long=True,
 )
 def recovers_before_death(site: Site) -> None:
@@ -113,7 +105,7 @@ def recovers_before_death(site: Site) -> None:
     "its master is overloaded, or waits for a cluster file system that is",
     caught_by="suites/quorum/test_partition.py::test_even_split_has_one_winner",
     verdict="rejected",
-    cause=LATE,
+    finds="late_recoveries",
     site="quorum device",
     long=True,
 )
@@ -131,7 +123,7 @@ def fences_late(site: Site) -> None:
     "a switch goes on sending its packets to the dead node's port: the guest's announcement is filtered",
     caught_by="suites/quorum/test_partition.py::test_even_split_has_one_winner",
     verdict="rejected",
-    cause=LATE,
+    finds="late_recoveries",
     site="quorum device",
     long=True,
 )
@@ -148,7 +140,8 @@ def switch_remembers_the_dead_node(site: Site) -> None:
     "the manager drops a rule that it cannot keep, and says so in its journal alone",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="rejected",
-    cause=r"not within 60 s; last seen: vm:10\d is on pve2, and by its rules belongs on pve3",
+    finds="not-met",
+    naming=("pve2", "pve3"),
     site="second best node",
     long=True,
 )
@@ -161,7 +154,7 @@ def rules_not_obeyed(site: Site) -> None:
     "the scheduler cannot read the nodes' load and takes what comes first",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="rejected",
-    cause=r"not within 60 s; last seen: (pve\d) has 32\.0 GiB, and its guests were promised 36\.0 GiB",
+    finds="not-met",
     site="full nodes",
     long=True,
 )
@@ -177,9 +170,8 @@ def recovery_piles_up(site: Site) -> None:
     "it used a service on the lost node, or ran out of memory when others came",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="rejected",
-    cause=(
-        "vm:107 ran on pve3 and is stopped on pve3, while it was not to be touched: healed at once, the campaign ends"
-    ),
+    finds="harm-seen",
+    naming=("vm:107", "pve3"),
 )
 def protected_guest_dies(site: Site) -> None:
     def kill(nodes: list[Node]) -> None:
@@ -194,7 +186,8 @@ def protected_guest_dies(site: Site) -> None:
     "its storage was reached through the lost node, or its disk is damaged",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="rejected",
-    cause=r"HA gave up vm:103 \(state error\): healed at once, the campaign ends",
+    finds="harm-seen",
+    naming=("vm:103",),
 )
 def guest_given_up(site: Site) -> None:
     def give_up(guest: Guest, node: Node) -> None:
@@ -220,11 +213,7 @@ def _guests_on(site: Site, nodes: list[Node], *, ha: bool) -> list[tuple[Guest, 
     "somebody set max_workers to 1 in datacenter.cfg, to spare a slow storage or migration network",
     caught_by="suites/guests/test_each_guest.py::test_in_its_turn_after_others[fullest]",
     verdict="rejected",
-    cause=(
-        r"recovery_in_turn of vm:\d+ is 3\d\d(\.\d)? s .*, objective at most 300 s: its application answered too "
-        r"late: it was recovered, and had to wait for its turn to start \(started on pve\d behind [678] of 8 "
-        "others, "
-    ),
+    finds="recovery_in_turn",
     site="crowded node",
     long=True,
 )
@@ -237,12 +226,13 @@ def max_workers_one(site: Site) -> None:
     "a stale pid file, or a process table entry of the dead guest, is taken for the guest",
     caught_by="suites/guests/test_each_guest.py::test_killed[vm:101]",
     verdict="rejected",
-    cause="vm:101 is started again on pve1: not within 180 s; last seen: no process of vm:101 on pve1",
+    finds="not-met",
+    naming=("vm:101", "pve1"),
     also=[
         Catch(
             "suites/combined/test_during_recovery.py::test_a_guest_dies_meanwhile[other-1]",
             "rejected",
-            r"vm:\d+ is started again on (pve\d): not within 180 s",
+            finds="not-met",
         ),
     ],
 )
@@ -255,10 +245,8 @@ def guest_not_restarted_after_kill(site: Site) -> None:
     "an ISO image from a storage that the other nodes lack is still in its drive, or a device is passed through",
     caught_by="suites/guests/test_each_guest.py::test_migrated_there_and_back[vm:101]",
     verdict="rejected",
-    cause=(
-        "vm:101 runs on pve2: that can no longer happen: vm:101 is started on pve1; its last try there: "
-        "migration aborted"
-    ),
+    finds="not-met",
+    naming=("vm:101", "pve2", "pve1"),
 )
 def guest_migration_fails(site: Site) -> None:
     def refuse(error: str, guest: Guest, node: Node, target: Node) -> str:

@@ -18,7 +18,7 @@ _POWER_LOSS = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[othe
     "the firmware found errors in its memory test, and switched those modules off",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    cause=r"audit same_nodes found harm: pve\d: it returned with 32768 MiB of memory instead of 65536",
+    finds="same_nodes",
     long=True,
 )
 def returns_with_half_its_memory(site: Site) -> None:
@@ -30,7 +30,7 @@ def returns_with_half_its_memory(site: Site) -> None:
     "the firmware lost its settings, and SMT is off",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    cause=r"audit same_nodes found harm: pve\d: it returned with .*4 CPUs instead of 8",
+    finds="same_nodes",
     long=True,
 )
 def returns_with_half_its_cpus(site: Site) -> None:
@@ -42,7 +42,7 @@ def returns_with_half_its_cpus(site: Site) -> None:
     "it can't fork its workers, because a limit for its tasks took effect with the boot",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    cause=r"audit same_nodes found harm: .*the LRM of pve\d doesn't confirm that vm:\d+ runs",
+    finds="same_nodes",
     long=True,
 )
 def returned_lrm_starts_nothing(site: Site) -> None:
@@ -54,7 +54,7 @@ def returned_lrm_starts_nothing(site: Site) -> None:
     "the node came back in a power-saving mode, or its network card at a lower speed",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    cause=r"audit as_fast found harm: .*vm:\d+: on pve\d its answers take \d+(\.\d)? times",
+    finds="as_fast",
     long=True,
 )
 def answers_slowly_at_home(site: Site) -> None:
@@ -66,7 +66,7 @@ def answers_slowly_at_home(site: Site) -> None:
     "the node came back with one path to its storage, or with its controller's cache switched off",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    cause=r"audit as_fast found harm: .*vm:\d+: on pve\d its writes take \d+(\.\d)? times",
+    finds="as_fast",
     long=True,
 )
 def writes_slowly_at_home(site: Site) -> None:

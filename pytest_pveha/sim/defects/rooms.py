@@ -34,12 +34,7 @@ def _first_room(site: Site) -> list[Node]:
     "the provider took the fibre's long way round, or the second site is in another town than planned",
     caught_by="suites/stretched/test_latency.py::test_ways_between_the_rooms",
     verdict="rejected",
-    cause=(
-        r"audit ring_quiet found harm: pve\d: corosync's token was late: .*Token has not been received in 2438 "
-        r".*round_trip of cluster is 12(\.\d)? ms .*, objective at most 5 ms: the rooms are too far apart for "
-        r"corosync, or their link is busy \(pve\d → pve\d \(10\.99\.\d\.1\d\), half of them within 12(\.\d)? ms; "
-        r"the slowest of 16 ways\); ring_latency of cluster is 12(\.\d)? ms"
-    ),
+    finds="ring_quiet",
     site="two rooms",
 )
 def rooms_far_apart(site: Site) -> None:
@@ -51,7 +46,7 @@ def rooms_far_apart(site: Site) -> None:
     "the two directions are routed over different paths since a failure that nobody repaired",
     caught_by="suites/stretched/test_latency.py::test_ways_between_the_rooms",
     verdict="rejected",
-    cause=r"round_trip of cluster is 12\.\d ms .*the slowest of 16 ways\)",
+    finds="round_trip",
     site="two rooms",
     long=True,
 )
@@ -64,10 +59,7 @@ def one_direction_slow(site: Site) -> None:
     "backups or replication share the link without a priority",
     caught_by="suites/stretched/test_latency.py::test_ways_between_the_rooms",
     verdict="rejected",
-    cause=(
-        r"token was late: .*round_trip of cluster is 1\d(\.\d)? ms .*ring_latency of cluster is \d(\.\d)? ms, "
-        r".*the longest ever 29\.2 ms.*; and 1 more"
-    ),
+    finds="round_trip",
     site="two rooms",
     long=True,
 )
@@ -80,10 +72,7 @@ def uneven_way(site: Site) -> None:
     "a dirty connector, or a policer that drops bursts",
     caught_by="suites/stretched/test_latency.py::test_ways_between_the_rooms",
     verdict="rejected",
-    cause=(
-        r"packet_loss of cluster is \d(\.\d)? %, objective at most 0 %: the way between the rooms loses packets, "
-        r"and each loss delays the ring \(pve\d → pve\d \(10\.99\.\d\.1\d\), \d+ of 400; the worst of 16 ways\)"
-    ),
+    finds="packet_loss",
     site="two rooms",
     long=True,
 )
@@ -96,7 +85,7 @@ def lossy_way(site: Site) -> None:
     "it is a virtual machine in a cloud on another continent",
     caught_by="suites/stretched/test_latency.py::test_ways_to_the_tiebreaker",
     verdict="rejected",
-    cause=r"round_trip of cluster is 16\d(\.\d)? ms .*, objective at most 100 ms: .*pve\d → quorum device \(192\.0",
+    finds="round_trip",
     site="two rooms",
     long=True,
 )
@@ -114,7 +103,7 @@ def tiebreaker_far_away(site: Site) -> None:
     "the third site's line ends in one of the two, though the plan shows it between them",
     caught_by="suites/stretched/test_site_loss.py::test_site_loss[other-room]",
     verdict="rejected",
-    cause="the cluster lost quorum, which was not to happen: healed at once, the campaign ends",
+    finds="harm-seen",
     site="two rooms",
 )
 def tiebreaker_behind_one_room(site: Site) -> None:
@@ -131,7 +120,7 @@ def tiebreaker_behind_one_room(site: Site) -> None:
     "it is a virtual machine that was moved into that room, or hangs on its UPS",
     caught_by="suites/stretched/test_site_loss.py::test_site_loss[other-room]",
     verdict="rejected",
-    cause="the cluster lost quorum, which was not to happen: healed at once, the campaign ends",
+    finds="harm-seen",
     site="two rooms",
     long=True,
 )
@@ -144,10 +133,8 @@ def tiebreaker_loses_room(site: Site) -> None:
     "the tiebreaker's site routes between the rooms: the direct line is down, or was never taken",
     caught_by="suites/stretched/test_tiebreaker_loss.py::test_tiebreaker_node_loss",
     verdict="rejected",
-    cause=(
-        r"pve\d, pve\d was lost too, while only pve5 was to be, and with it quorum: healed at once, the campaign "
-        "ends"
-    ),
+    finds="harm-seen",
+    naming=("pve5",),
     site="two rooms and a node",
     long=True,
 )
@@ -167,10 +154,8 @@ def rooms_meet_at_the_tiebreaker(site: Site) -> None:
     "the BMCs' network is a VLAN of the switch that carries production",
     caught_by="suites/stretched/test_switch_loss.py::test_switch_loss[sw-ring]",
     verdict="rejected",
-    cause=(
-        r"broken_paths of cluster is 12, objective none: from there that node could not be fenced \(pve1 → pve2: "
-        "no answer in 11 s"
-    ),
+    finds="broken_paths",
+    naming=("pve1", "pve2"),
     site="two rooms",
 )
 def bmcs_on_production_switch(site: Site) -> None:
@@ -186,7 +171,8 @@ def bmcs_on_production_switch(site: Site) -> None:
     "the bond's second cable was plugged in where there was a free port",
     caught_by="suites/stretched/test_switch_loss.py::test_switch_pulled[sw-prod]",
     verdict="rejected",
-    cause=r"downtime of vm:101 is \d+(\.\d)? s .*, objective at most 5 s",
+    finds="downtime",
+    naming=("vm:101",),
     site="two rooms",
     long=True,
 )

@@ -14,7 +14,6 @@ if TYPE_CHECKING:
     from pytest_pveha.sim.world.model import Guest, Node
 
 POWER_LOSS = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]"
-TWICE = r"runs on two nodes of vm:\d+ is 1, objective none: pve\d and pve\d both ran it for at least \d+ s"
 
 
 def _run_twice(site: Site, guest: Guest, node: Node, seconds: float) -> None:
@@ -30,7 +29,7 @@ def _run_twice(site: Site, guest: Guest, node: Node, seconds: float) -> None:
     "a start script of its own, or a stale list of guests to start at boot",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    cause=TWICE,
+    finds="runs_on_two_nodes",
 )
 def returned_node_starts_its_guest_too(site: Site) -> None:
     lost: dict[str, list[Guest]] = {}
@@ -52,7 +51,7 @@ def returned_node_starts_its_guest_too(site: Site) -> None:
     "a second cluster manager, or a monitoring script that restarts what it does not see",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    cause=TWICE,
+    finds="runs_on_two_nodes",
 )
 def neighbour_starts_a_living_guest(site: Site) -> None:
     def lost(nodes: list[Node]) -> None:
@@ -68,7 +67,7 @@ def neighbour_starts_a_living_guest(site: Site) -> None:
     "the old node's service manager watches the guest's process, and takes the migration for a crash",
     caught_by="suites/nodes/test_maintenance.py::test_maintenance_on_and_off[other-1]",
     verdict="rejected",
-    cause=TWICE,
+    finds="runs_on_two_nodes",
 )
 def old_node_restarts_migrated_guest(site: Site) -> None:
     def refuse(error: str, guest: Guest, node: Node, target: Node) -> str:
@@ -83,7 +82,7 @@ def old_node_restarts_migrated_guest(site: Site) -> None:
     "a failover script of the site's own, which takes the guest's node for the lost one",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    cause=TWICE,
+    finds="runs_on_two_nodes",
     long=True,
 )
 def stranger_runs_twice(site: Site) -> None:
@@ -103,7 +102,7 @@ AGAIN = r"relapses of {} is \d+, objective none: {}"
     "it runs out of memory on its new node, or its disk returns errors under load",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    cause=AGAIN.format(r"vm:\d+", "after its recovery it ended and had to be started again"),
+    finds="relapses",
 )
 def recovered_guest_dies_again(site: Site) -> None:
     def started(guest: Guest, node: Node, seconds: float) -> None:
@@ -118,7 +117,8 @@ def recovered_guest_dies_again(site: Site) -> None:
     "its storage isn't ready yet, and a script restarts whatever has stopped",
     caught_by="suites/nodes/test_clean_reboot.py::test_clean_reboot[other-1]",
     verdict="rejected",
-    cause=AGAIN.format(r"vm:107", "after its recovery it ended and had to be started again"),
+    finds="relapses",
+    naming=("vm:107",),
     site="stranger on the first node",
     long=True,
 )
@@ -139,7 +139,7 @@ def dies_after_its_start_at_boot(site: Site) -> None:
     "its address is taken by another machine for a while, or its caches are rebuilt",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    cause=AGAIN.format(r"vm:\d+", "after its recovery it fell silent once more"),
+    finds="relapses",
 )
 def recovered_guest_pauses(site: Site) -> None:
     def pause(guest: Guest, node: Node, seconds: float) -> None:
@@ -156,7 +156,7 @@ def recovered_guest_pauses(site: Site) -> None:
     "a switch ignores its announcement, and sends to the old port until that entry expires",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    cause=AGAIN.format(r"vm:\d+", "after its recovery it fell silent once more"),
+    finds="relapses",
     long=True,
 )
 def silent_on_the_way_home(site: Site) -> None:
@@ -175,7 +175,7 @@ def silent_on_the_way_home(site: Site) -> None:
     "its connections to a database on the lost node time out",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    cause=AGAIN.format(r"vm:\d+", r"after its recovery it fell silent once more, for at least \d+ s \(http\)"),
+    finds="relapses",
     site="web pages",
     long=True,
 )
@@ -194,7 +194,7 @@ def recovered_page_fails_again(site: Site) -> None:
     "two switch ports take turns in claiming its address",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    cause=AGAIN.format(r"vm:\d+", r"after its recovery it fell silent once more, for at least \d s"),
+    finds="relapses",
     long=True,
 )
 def recovered_guest_flaps(site: Site) -> None:
@@ -212,7 +212,7 @@ def recovered_guest_flaps(site: Site) -> None:
     "a load balancer of the site's own disagrees with HA",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    cause=AGAIN.format(r"vm:\d+", r"HA moved it \d times, and the faults explain 2"),
+    finds="relapses",
     long=True,
 )
 def recovered_guest_wanders(site: Site) -> None:
@@ -229,7 +229,7 @@ def recovered_guest_wanders(site: Site) -> None:
     "its new node has less memory to spare",
     caught_by="suites/nodes/test_maintenance.py::test_maintenance_on_and_off[other-1]",
     verdict="rejected",
-    cause=AGAIN.format(r"ct:\d+", "after its recovery it ended and had to be started again"),
+    finds="relapses",
     site="containers",
     long=True,
 )
@@ -249,7 +249,7 @@ def moved_container_dies(site: Site) -> None:
     "its hardware watchdog was armed by the firmware, or the fault that killed it is still there",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    cause=AGAIN.format(r"pve\d", "it was reset again"),
+    finds="relapses",
 )
 def returned_node_resets_again(site: Site) -> None:
     again: set[str] = set()
@@ -279,7 +279,7 @@ def _bystander(site: Site, nodes: list[Node], *, ha: bool) -> tuple[Guest, Node]
     "the recovered guests take its memory, and the kernel ends the largest process",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    cause=HARM.format("its process ended"),
+    finds="harm_to_bystanders",
 )
 def bystander_is_restarted(site: Site) -> None:
     def lost(nodes: list[Node]) -> None:
@@ -295,7 +295,7 @@ def bystander_is_restarted(site: Site) -> None:
     "a script restarts what it cannot ask through the lost node",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    cause=HARM.format("its process ended"),
+    finds="harm_to_bystanders",
 )
 def stranger_is_restarted(site: Site) -> None:
     site.on("members_lost", lambda nodes: _restart_stranger(site, nodes, 12.0))
@@ -317,7 +317,7 @@ def _restart_stranger(site: Site, nodes: list[Node], seconds: float) -> None:
     "a configuration manager applies its settings anew once all nodes answer again",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    cause=HARM.format("its process ended"),
+    finds="harm_to_bystanders",
     long=True,
 )
 def stranger_is_restarted_late(site: Site) -> None:
@@ -329,7 +329,7 @@ def stranger_is_restarted_late(site: Site) -> None:
     "a script restarts it whenever a network card comes up",
     caught_by="suites/quorum/test_link_loss.py::test_loss_of_a_link_everywhere[0]",
     verdict="rejected",
-    cause=HARM.format("its process ended"),
+    finds="harm_to_bystanders",
     site="two links",
     long=True,
 )
@@ -342,7 +342,7 @@ def stranger_is_restarted_with_a_link(site: Site) -> None:
     "the job has nothing to do with it",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    cause=HARM.format("its process ended"),
+    finds="harm_to_bystanders",
     long=True,
 )
 def stranger_is_restarted_after_a_backup(site: Site) -> None:
@@ -359,7 +359,7 @@ def stranger_is_restarted_after_a_backup(site: Site) -> None:
     "a switch forgets its address while the network is arranged anew",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    cause=HARM.format("it did not answer for at least"),
+    finds="harm_to_bystanders",
 )
 def bystander_is_silent(site: Site) -> None:
     def lost(nodes: list[Node]) -> None:
@@ -376,7 +376,7 @@ def bystander_is_silent(site: Site) -> None:
     "the recovered guests take the processors that it shares with them",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    cause=HARM.format(r"it takes 6(\.\d)? times \(.*\) as long to answer"),
+    finds="harm_to_bystanders",
 )
 def bystander_is_slower(site: Site) -> None:
     slow: set[str] = set()
@@ -394,7 +394,7 @@ def bystander_is_slower(site: Site) -> None:
     "each answer waits for a name server on that node first",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    cause=HARM.format("during the fault it took"),
+    finds="harm_to_bystanders",
     long=True,
 )
 def bystanders_are_slow_meanwhile(site: Site) -> None:
@@ -406,7 +406,8 @@ def bystanders_are_slow_meanwhile(site: Site) -> None:
     "the dump of the killed guest's memory fills the network that both use",
     caught_by="suites/guests/test_each_guest.py::test_killed[vm:101]",
     verdict="rejected",
-    cause=r"harm to bystanders of vm:106 is 1, objective none: .* times .*as long to answer",
+    finds="harm_to_bystanders",
+    naming=("vm:106",),
     long=True,
 )
 def unwatched_bystander_slows_down(site: Site) -> None:
@@ -420,7 +421,7 @@ def unwatched_bystander_slows_down(site: Site) -> None:
     "a unit of its own starts the guest, and a later one stops it",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    cause=TWICE,
+    finds="runs_on_two_nodes",
     long=True,
 )
 def booting_node_starts_its_guest_briefly(site: Site) -> None:
@@ -436,7 +437,8 @@ def booting_node_starts_its_guest_briefly(site: Site) -> None:
     "migrations and storage share one network",
     caught_by="suites/guests/test_each_guest.py::test_migrated_there_and_back[vm:101]",
     verdict="rejected",
-    cause=r"harm to bystanders of vm:103 is 1, objective none: its writes stalled for at least \d+ s",
+    finds="harm_to_bystanders",
+    naming=("vm:103",),
     long=True,
 )
 def migration_stalls_a_bystander(site: Site) -> None:
@@ -455,7 +457,7 @@ def migration_stalls_a_bystander(site: Site) -> None:
     "a RAID controller without a battery caches them",
     caught_by="suites/nodes/test_watchdog.py::test_starved_lrm_resets_its_node[other-1]",
     verdict="rejected",
-    cause=r"forgotten writes of vm:\d+ is \d+, objective none: writes that its disk had acknowledged are gone",
+    finds="forgotten_writes",
     long=True,
 )
 def writes_lost_at_a_reset(site: Site) -> None:
@@ -467,7 +469,8 @@ def writes_lost_at_a_reset(site: Site) -> None:
     "a watchdog script of the site kills and starts what it cannot reach",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    cause=r"a container's process was killed: systemd: pve-container@106\.service",
+    finds="bad_news",
+    naming=("pve-container@106.service",),
     site="containers",
     long=True,
 )
@@ -485,7 +488,8 @@ def container_killed_and_started(site: Site) -> None:
     "a monitoring script starts what it doesn't find where it was",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    cause=r"runs on two nodes of vm:\d+ is 1, objective none: pve\d ran it while it migrated between pve1 and pve\d",
+    finds="runs_on_two_nodes",
+    naming=("pve1",),
     long=True,
 )
 def third_node_during_a_migration(site: Site) -> None:
@@ -501,7 +505,8 @@ def third_node_during_a_migration(site: Site) -> None:
     "its firewall's state is synchronised between these nodes, and it waits for a timeout once",
     caught_by="suites/quorum/test_pair_cut.py::test_short_cut_between_two_nodes",
     verdict="rejected",
-    cause=r"downtime of vm:106 is 1\d",
+    finds="downtime",
+    naming=("vm:106",),
     long=True,
 )
 def silent_in_the_trial_of_a_cut(site: Site) -> None:

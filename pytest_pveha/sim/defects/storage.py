@@ -30,10 +30,8 @@ def _first_guest_has(site: Site, name: str, drive: str) -> None:
     "a disk was added in a hurry, and the dialog proposed local-lvm",
     caught_by="suites/storage/test_shared_storage.py::test_guests_outlast_a_silent_server[vault]",
     verdict="not proven",
-    cause=(
-        "the site isn't ready for faults: HA guests can start on every node that may run "
-        "them: vm:101 scsi1 is on local-lvm, which is local to each node"
-    ),
+    finds="disks",
+    naming=("vm:101", "scsi1", "local-lvm"),
     site="nfs",
 )
 def guest_on_local_disk(site: Site) -> None:
@@ -45,10 +43,8 @@ def guest_on_local_disk(site: Site) -> None:
     "the installation medium was never taken out",
     caught_by="suites/storage/test_shared_storage.py::test_guests_outlast_a_silent_server[vault]",
     verdict="not proven",
-    cause=(
-        "the site isn't ready for faults: HA guests can start on every node that may run "
-        "them: vm:101 ide2 holds an image on local, which is local to each node"
-    ),
+    finds="disks",
+    naming=("vm:101", "ide2"),
     site="nfs",
 )
 def guest_with_local_iso(site: Site) -> None:
@@ -67,10 +63,8 @@ def guest_with_local_iso(site: Site) -> None:
     "it was installed from there, and somebody tidied up since; the running guest does not notice",
     caught_by="suites/storage/test_shared_storage.py::test_guests_outlast_a_silent_server[vault]",
     verdict="not proven",
-    cause=(
-        "the site isn't ready for faults: HA guests can start on every node that may run "
-        r"them: vm:101 ide2 is on vault, and pve1 has no vault:iso/debian-\S+ there"
-    ),
+    finds="disks",
+    naming=("vm:101", "ide2", "pve1"),
     site="nfs",
 )
 def image_deleted(site: Site) -> None:
@@ -86,10 +80,8 @@ def image_deleted(site: Site) -> None:
     "a card was passed through for a test, without a mapping for the other nodes",
     caught_by="suites/storage/test_shared_storage.py::test_guests_outlast_a_silent_server[vault]",
     verdict="not proven",
-    cause=(
-        "the site isn't ready for faults: HA guests can start on every node that may run "
-        r"them: vm:101 has a device of pve1 \(hostpci0: 0000:3b:00\.0\)"
-    ),
+    finds="disks",
+    naming=("vm:101", "pve1", "hostpci0", "0000:3b:00.0"),
     site="nfs",
 )
 def guest_with_passthrough(site: Site) -> None:
@@ -101,10 +93,8 @@ def guest_with_passthrough(site: Site) -> None:
     "the node was added later, and `nodes` of the storage was not",
     caught_by="suites/storage/test_shared_storage.py::test_guests_outlast_a_silent_server[vault]",
     verdict="not proven",
-    cause=(
-        "the site isn't ready for faults: HA guests can start on every node that may run "
-        "them: vm:101 scsi0 is on vault, which pve3, where HA may start it, doesn't have"
-    ),
+    finds="disks",
+    naming=("vm:101", "scsi0", "pve3"),
     site="nfs",
 )
 def storage_not_everywhere(site: Site) -> None:
@@ -119,7 +109,8 @@ def storage_not_everywhere(site: Site) -> None:
     "disks were promised more than there is, and deleted files are never trimmed",
     caught_by="suites/readiness/test_readiness.py::test_storages_are_sound[room]",
     verdict="rejected",
-    cause=r"local\-lvm of pve3 is 97% full",
+    finds="room",
+    naming=("pve3",),
     site="all storages",
 )
 def thin_pool_nearly_full(site: Site) -> None:
@@ -147,7 +138,8 @@ def thin_pool_lost_at_boot(site: Site) -> None:
     "the mail that told of it went to root@localhost",
     caught_by="suites/readiness/test_readiness.py::test_storages_are_sound[pools]",
     verdict="rejected",
-    cause="rpool of pve1 is DEGRADED",
+    finds="pools",
+    naming=("pve1", "DEGRADED"),
     site="all storages",
 )
 def mirror_lacks_a_disk(site: Site) -> None:
@@ -159,11 +151,8 @@ def mirror_lacks_a_disk(site: Site) -> None:
     "somebody ticked `shared` to make a migration start, or one node's /etc/fstab lacks the mount",
     caught_by="suites/storage/test_shared_storage.py::test_guests_outlast_a_silent_server[vault]",
     verdict="not proven",
-    cause=(
-        "the site isn't ready for faults: HA guests can start on every node that may run "
-        r"them: vm:101 scsi1 is on local, which is called shared, and pve2 has no local:101/vm-101-disk-1\.qcow2 "
-        "there"
-    ),
+    finds="disks",
+    naming=("vm:101", "scsi1", "pve2", "local:101/vm-101-disk-1.qcow2"),
     site="nfs",
 )
 def shared_in_name_only(site: Site) -> None:
@@ -186,7 +175,7 @@ def shared_in_name_only(site: Site) -> None:
     "its schedule never comes, or pvescheduler does not run",
     caught_by="suites/storage/test_replication_failover.py::test_failover_to_a_replica[other-1]",
     verdict="not proven",
-    cause=("the site isn't ready for faults: Replicas are as fresh as promised: job 101-0 has never succeeded"),
+    finds="replicas",
     site="replicas",
 )
 def replication_never_ran(site: Site) -> None:
@@ -198,10 +187,8 @@ def replication_never_ran(site: Site) -> None:
     "source and target have no snapshot in common any more",
     caught_by="suites/storage/test_replication_failover.py::test_failover_to_a_replica[other-1]",
     verdict="not proven",
-    cause=(
-        "the site isn't ready for faults: Replicas are as fresh as promised: job 101-0 "
-        "has failed 7 times: No common base snapshot on volume"
-    ),
+    finds="replicas",
+    naming=("No common base snapshot",),
     site="replicas",
 )
 def replication_failing(site: Site) -> None:
@@ -216,10 +203,8 @@ def replication_failing(site: Site) -> None:
     "the rule was changed and the job was not",
     caught_by="suites/storage/test_replication_failover.py::test_failover_to_a_replica[other-1]",
     verdict="not proven",
-    cause=(
-        "the site isn't ready for faults: HA guests can start on every node that may run "
-        "them: HA may start vm:101 on pve2, without a replica of its scsi0 there"
-    ),
+    finds="disks",
+    naming=("vm:101", "pve2", "scsi0"),
     site="replicas",
 )
 def replica_on_wrong_node(site: Site) -> None:
@@ -234,14 +219,15 @@ def replica_on_wrong_node(site: Site) -> None:
     "the target's pool was rolled back, or restored from a backup",
     caught_by="suites/storage/test_replication_failover.py::test_failover_to_a_replica[other-1]",
     verdict="rejected",
-    cause=(r"older_than_told of vm:\d+ is 21600 s, objective at most 0 s: the copy it started from is older than its"),
+    finds="older_than_told",
     site="replicas",
     long=True,
     also=[
         Catch(
             "suites/stretched/test_dr_procedure.py::test_dr_procedure[other-room]",
             "rejected",
-            r"lost_span of vm:101 is 2\d{4}(\.\d)? s .*, objective at most 1200 s",
+            finds="lost_span",
+            naming=("vm:101",),
             site="two rooms by hand",
             long=True,
         ),
@@ -256,10 +242,7 @@ def replica_older_than_told(site: Site) -> None:
     "a script that removes snapshots and datasets it does not know",
     caught_by="suites/storage/test_replication_failover.py::test_failover_to_a_replica[other-1]",
     verdict="not proven",
-    cause=(
-        r"the interlock refuses to break pve\d: replication: HA may start (vm:\d+) of pve\d on pve\d, where no "
-        "replica"
-    ),
+    finds="refused",
     site="replicas",
 )
 def replicas_tidied_away(site: Site) -> None:
@@ -271,10 +254,8 @@ def replicas_tidied_away(site: Site) -> None:
     "the disk was made for scratch data, with replicate=0, and now the system needs it",
     caught_by="suites/storage/test_replication_failover.py::test_failover_to_a_replica[other-1]",
     verdict="not proven",
-    cause=(
-        "the site isn't ready for faults: HA guests can start on every node that may run "
-        r"them: vm:101 scsi1 is left out of its replication \(replicate=0\)"
-    ),
+    finds="disks",
+    naming=("vm:101", "scsi1", "replicate=0"),
     site="replicas",
 )
 def disk_not_replicated(site: Site) -> None:
@@ -291,10 +272,7 @@ def disk_not_replicated(site: Site) -> None:
     "somebody's script writes replication.cfg from a template",
     caught_by="suites/storage/test_replication_failover.py::test_failover_to_a_replica[other-1]",
     verdict="rejected",
-    cause=(
-        r"the replication jobs turn round: not within 180 s; last seen: (pve\d) has no job that replicates vm:\d+ "
-        "to"
-    ),
+    finds="not-met",
     site="replicas",
     long=True,
 )
@@ -307,7 +285,8 @@ def job_does_not_turn_round(site: Site) -> None:
     "it serves a restored file system, with another file system id",
     caught_by="suites/storage/test_shared_storage.py::test_guests_outlast_a_silent_server[vault]",
     verdict="dirty",
-    cause="return to its earlier state within 1200 s; last seen: storage vault on pve1: active → not active",
+    finds="site-dirty",
+    naming=("pve1",),
     site="nfs",
 )
 def nfs_stale_after_return(site: Site) -> None:
@@ -323,7 +302,7 @@ def nfs_stale_after_return(site: Site) -> None:
     "multipath above it fails without a path (no_path_retry fail)",
     caught_by="suites/storage/test_shared_storage.py::test_guests_outlast_a_silent_server[vault]",
     verdict="rejected",
-    cause=r"failed_requests of vm:\d+ is 3, objective none: its disk gave it errors",
+    finds="failed_requests",
     site="iscsi",
 )
 def guests_give_up_on_stall(site: Site) -> None:
@@ -339,7 +318,7 @@ def guests_give_up_on_stall(site: Site) -> None:
     "a script that watches the guests and 'helps'",
     caught_by="suites/storage/test_shared_storage.py::test_guests_outlast_a_silent_server[vault]",
     verdict="rejected",
-    cause=r"vm:\d+ ran on (pve\d) and is stopped on \1, while it was not to be touched: healed at once",
+    finds="harm-seen",
     site="nfs",
 )
 def ha_thrashes_in_stall(site: Site) -> None:
@@ -360,10 +339,8 @@ def ha_thrashes_in_stall(site: Site) -> None:
     "somebody copied replacement_timeout = 5 from a guide for multipath",
     caught_by="suites/storage/test_shared_storage.py::test_guests_outlast_a_silent_server[vault]",
     verdict="not proven",
-    cause=(
-        r"after 47 s \+ 5 s of margin = 52 s is not below 5 s, after which pve1 fails requests "
-        r"\(replacement_timeout = 5 s \(/sys/class/iscsi_session/session1/recovery_tmo\)\)"
-    ),
+    finds="refused",
+    naming=("pve1", "replacement_timeout", "/sys/class/iscsi_session/session1/recovery_tmo"),
     site="iscsi",
 )
 def iscsi_path_timeout_short(site: Site) -> None:

@@ -36,7 +36,8 @@ def _first_node_has(site: Site, wanted: str, text: str = "\n") -> None:
     "`args` was the only way to hand over its Ignition file, which was copied to one node",
     caught_by=_POWER_LOSS,
     verdict="not proven",
-    cause=r"wherever they may run: vm:101 needs /srv/web\.ign \(args\), missing on pve2",
+    finds="needs",
+    naming=("vm:101", "/srv/web.ign", "pve2"),
 )
 def argument_names_local_file(site: Site) -> None:
     _first_guest_is_set(site, args="-fw_cfg name=opt/org.flatcar-linux/config,file=/srv/web.ign")
@@ -48,7 +49,8 @@ def argument_names_local_file(site: Site) -> None:
     "it sends the text messages of the monitoring, and was put under HA later",
     caught_by=_POWER_LOSS,
     verdict="not proven",
-    cause=r"may run them: vm:101 has a device of pve1 \(serial1: /dev/ttyUSB0\)",
+    finds="disks",
+    naming=("vm:101", "pve1", "serial1", "/dev/ttyUSB0"),
 )
 def serial_port_of_one_node(site: Site) -> None:
     _first_guest_is_set(site, serial1="/dev/ttyUSB0")
@@ -59,7 +61,8 @@ def serial_port_of_one_node(site: Site) -> None:
     "it was tuned on the largest node",
     caught_by=_POWER_LOSS,
     verdict="not proven",
-    cause=r"wherever they may run: vm:101 needs /sys/devices/system/node/node1 \(numa0\), missing on pve2",
+    finds="needs",
+    naming=("vm:101", "/sys/devices/system/node/node1", "numa0", "pve2"),
 )
 def memory_of_second_processor(site: Site) -> None:
     _first_guest_is_set(site, numa="1", numa0="cpus=0,hostnodes=1,memory=2048,policy=bind")
@@ -71,7 +74,8 @@ def memory_of_second_processor(site: Site) -> None:
     "an `lxc.mount.entry` of the days before mount points; elsewhere it starts with an empty folder, or not at all",
     caught_by=_POWER_LOSS,
     verdict="not proven",
-    cause=r"wherever they may run: ct:101 keeps data in /srv/mail \(lxc\.mount\.entry\), on a disk of pve1",
+    finds="needs",
+    naming=("ct:101", "/srv/mail", "lxc.mount.entry", "pve1"),
     site="full nodes",
 )
 def container_in_local_folder(site: Site) -> None:
@@ -84,7 +88,8 @@ def container_in_local_folder(site: Site) -> None:
     "the template's drive was on local-lvm; the old drive at home is in the new one's way",
     caught_by=_POWER_LOSS,
     verdict="not proven",
-    cause="migrate home after a recovery: vm:101 ide2 is on local-lvm, which is local to each node",
+    finds="way-home",
+    naming=("vm:101", "ide2", "local-lvm"),
 )
 def cloud_init_drive_in_the_way(site: Site) -> None:
     def add(drives: dict[str, str], guest: Guest) -> dict[str, str]:
@@ -99,7 +104,8 @@ def cloud_init_drive_in_the_way(site: Site) -> None:
     "somebody took it with RAM before an update, and the dialog chose the storage",
     caught_by=_POWER_LOSS,
     verdict="not proven",
-    cause=r"migrate home after a recovery: vm:101 vmstate of snapshot before-update is on local-lvm",
+    finds="way-home",
+    naming=("vm:101", "before-update", "local-lvm"),
 )
 def snapshot_left_behind(site: Site) -> None:
     guest = site.ha_guests[0]
@@ -117,7 +123,8 @@ def snapshot_left_behind(site: Site) -> None:
     "it was moved to the shared storage, and the old disk was kept as `unused0`",
     caught_by=_POWER_LOSS,
     verdict="not proven",
-    cause="migrate home after a recovery: vm:101 unused0 is on local-lvm, which is local to each node",
+    finds="way-home",
+    naming=("vm:101", "unused0", "local-lvm"),
 )
 def detached_disk_left_behind(site: Site) -> None:
     _first_guest_is_set(site, unused0=f"local-lvm:vm-{site.ha_guests[0].vmid}-disk-1")
@@ -131,7 +138,8 @@ _FEATURES = " sse4_1 sse4_2 ssse3 popcnt pclmulqdq xsave f16c fsgsbase rdrand bm
     "the type was chosen after the two new servers, and the old one stayed in the cluster",
     caught_by=_POWER_LOSS,
     verdict="not proven",
-    cause=r"wherever they may run: vm:101 needs a processor of type Haswell-noTSX \(bmi2, fma\), missing on pve3",
+    finds="needs",
+    naming=("vm:101", "Haswell-noTSX", "bmi2", "pve3"),
 )
 def named_processor_type(site: Site) -> None:
     def flags(there: str, node: Node) -> str:
@@ -147,7 +155,8 @@ def named_processor_type(site: Site) -> None:
     "an upgrade was interrupted after two of three nodes, and the guest was created since",
     caught_by=_POWER_LOSS,
     verdict="not proven",
-    cause=r"wherever they may run: vm:101 needs machine type pc-q35-10\.1, missing on pve3",
+    finds="needs",
+    naming=("vm:101", "pc-q35-10.1", "pve3"),
 )
 def machine_type_of_newer_qemu(site: Site) -> None:
     site.replace("machine_versions", lambda versions, node: versions[node is site.last_node :])
@@ -159,7 +168,8 @@ def machine_type_of_newer_qemu(site: Site) -> None:
     "the mapping names a port of each node, and the third key was lent to somebody",
     caught_by=_POWER_LOSS,
     verdict="not proven",
-    cause=r"wherever they may run: vm:101 needs the device of usb mapping dongle, missing on pve3",
+    finds="needs",
+    naming=("vm:101", "pve3"),
 )
 def mapped_device_is_unplugged(site: Site) -> None:
     keys = {node.name: ("1-4", node is not site.last_node) for node in site.nodes}

@@ -52,7 +52,8 @@ def undo_store_read_only(site: Site) -> None:
     "its storage ran full, or somebody paused it for a snapshot and forgot",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="not proven",
-    cause=r"Every HA guest that should run answers: vm:101 at [\d.]+ port \d+: no answer",
+    finds="answering",
+    naming=("vm:101",),
 )
 def ha_guest_paused(site: Site) -> None:
     def pause() -> None:
@@ -69,7 +70,8 @@ def ha_guest_paused(site: Site) -> None:
     "it was disabled and stopped for work, and only started again",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="not proven",
-    cause=(r"HA and API daemons and the watchdog run: running, but not enabled, .*: pve-ha-lrm on pve3 \(disabled\)"),
+    finds="daemons",
+    naming=("pve-ha-lrm", "pve3"),
 )
 def lrm_not_enabled(site: Site) -> None:
     site.on("started", lambda: site.world.systemd.disable(site.last_node, "pve-ha-lrm.service"))
@@ -80,7 +82,8 @@ def lrm_not_enabled(site: Site) -> None:
     "the token was raised in a file and reloaded on that node alone, or set by hand in its running daemon",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="not proven",
-    cause="token and consensus: the configuration says .*: pve3 runs with token 50 s",
+    finds="times",
+    naming=("pve3",),
 )
 def ring_token_differs(site: Site) -> None:
     site.replace("token_factor", lambda factor, node: 16 if node is site.last_node else factor)
@@ -91,7 +94,8 @@ def ring_token_differs(site: Site) -> None:
     "it was switched off for a maintenance window, or came with an old group's nofailback",
     caught_by="suites/readiness/test_readiness.py::test_guests_are_brought_home",
     verdict="rejected",
-    cause="vm:101 isn't moved back to pve1, which the inventory prefers: its failback is off",
+    finds="homes",
+    naming=("vm:101", "pve1"),
     site="all storages",
 )
 def failback_forgotten(site: Site) -> None:
@@ -107,7 +111,8 @@ def failback_forgotten(site: Site) -> None:
     "the nightly backups fill the network that corosync uses, and the window for tests is in the afternoon",
     caught_by="suites/readiness/test_readiness.py::test_no_watchdog_fired_by_itself",
     verdict="rejected",
-    cause=r"client watchdog expired \- disable watchdog updates",
+    finds="watchdogs-quiet",
+    naming=("client watchdog expired",),
     site="all storages",
 )
 def watchdog_fired_last_night(site: Site) -> None:
@@ -132,7 +137,8 @@ def watchdog_fired_last_night(site: Site) -> None:
     "softdog was loaded by something else before the multiplexer began, which then takes what is there",
     caught_by="suites/readiness/test_readiness.py::test_nodes_are_as_they_are_meant[watchdogs]",
     verdict="rejected",
-    cause="pve3 is configured for ipmi_watchdog and runs the Software Watchdog",
+    finds="watchdogs",
+    naming=("pve3", "ipmi_watchdog"),
     site="all storages",
 )
 def softdog_came_first(site: Site) -> None:
@@ -145,7 +151,8 @@ def softdog_came_first(site: Site) -> None:
     "the cluster grew over the years, and `host` was the fastest type to choose",
     caught_by="suites/readiness/test_readiness.py::test_nodes_are_as_they_are_meant[processors]",
     verdict="rejected",
-    cause="vm:101 may use features of pve1 that pve3 lacks: avx2",
+    finds="processors",
+    naming=("vm:101", "pve1", "pve3", "avx2"),
     site="all storages",
 )
 def older_processor(site: Site) -> None:
@@ -164,7 +171,8 @@ def older_processor(site: Site) -> None:
     "a bridge was added for it by hand, and the other nodes were forgotten",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="not proven",
-    cause="wherever they may run: vm:101 needs bridge vmbr1, missing on pve2; vm:101 .* on pve3",
+    finds="needs",
+    naming=("vm:101", "vmbr1", "pve2", "pve3"),
 )
 def bridge_not_everywhere(site: Site) -> None:
     _guest_has(site, site.ha_guests[0], "bridge=vmbr0", "bridge=vmbr1")
@@ -176,7 +184,8 @@ def bridge_not_everywhere(site: Site) -> None:
     "the VLAN was added to the ports of the nodes that its guest had been seen on",
     caught_by="suites/guests/test_each_guest.py::test_migrated_there_and_back[vm:101]",
     verdict="rejected",
-    cause=r"vm:101 answers: not within 1200 s; last seen: no answer from vm:101 \(HA: started on pve3\)",
+    finds="not-met",
+    naming=("vm:101", "pve3"),
     site="guest with a home",
     long=True,
 )
@@ -193,7 +202,8 @@ def vlan_not_everywhere(site: Site) -> None:
     "its cable was pulled while no guest ran there, and the cluster's own networks go over other cards",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="not proven",
-    cause="wherever they may run: vm:101 needs a link behind bridge vmbr0, missing on pve3",
+    finds="needs",
+    naming=("vm:101", "vmbr0", "pve3"),
 )
 def guest_network_unplugged(site: Site) -> None:
     site.replace("uplink", lambda plugged_in, node: plugged_in and node is not site.last_node)
@@ -204,7 +214,8 @@ def guest_network_unplugged(site: Site) -> None:
     "it was installed anew under its old name, or its keys were made anew",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="not proven",
-    cause=r"guests to each other node: pve1 to pve3 \(10\.99\.0\.13\): Host key verification failed\.; pve2 to pve3",
+    finds="migration",
+    naming=("pve1", "pve3", "pve2"),
 )
 def host_key_unknown(site: Site) -> None:
     site.replace("host_key_known", lambda known, node, other: known and other is not site.last_node)
@@ -215,10 +226,8 @@ def host_key_unknown(site: Site) -> None:
     "the cards were set to jumbo frames, and one port of the switch was forgotten",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="not proven",
-    cause=(
-        r"guests to each other node: pve3 to pve1 \(10\.99\.0\.11\): 65536 bytes do not arrive in 8 s.*; pve2 to "
-        "pve3"
-    ),
+    finds="migration",
+    naming=("pve3", "pve1", "pve2"),
 )
 def large_packets_lost(site: Site) -> None:
     site.replace("large_packets_arrive", lambda arrive, node, other: site.last_node not in (node, other))
@@ -229,10 +238,8 @@ def large_packets_lost(site: Site) -> None:
     "somebody edited it in the web interface, thought better of it, and never pressed revert",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="not proven",
-    cause=(
-        "is the same after a reboot: pve3 will apply another network configuration .* "
-        r"\(/etc/network/interfaces\.new"
-    ),
+    finds="boot",
+    naming=("pve3", "/etc/network/interfaces.new"),
 )
 def network_change_waits(site: Site) -> None:
     text = "auto lo\niface lo inet loopback\n\nauto vmbr0\niface vmbr0 inet manual\n\tbridge-ports eno2\n"
@@ -244,7 +251,8 @@ def network_change_waits(site: Site) -> None:
     "a disk for backups was pulled years ago, and its line has no `nofail`",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="not proven",
-    cause=("after a reboot: pve3 waits for /mnt/scratch at boot, which isn't mounted, and ends in emergency mode"),
+    finds="boot",
+    naming=("pve3", "/mnt/scratch"),
 )
 def boot_disk_gone(site: Site) -> None:
     line = "UUID=0b1c5d2e-7a3f-4e52-9f86-3d1e0c9a7b64 /mnt/scratch ext4 defaults 0 2\n"
@@ -256,7 +264,8 @@ def boot_disk_gone(site: Site) -> None:
     "backups, images or a log filled it, and nothing that runs has minded yet",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="not proven",
-    cause="Each node can write to its own disk: pve3 has 0 MiB left",
+    finds="room",
+    naming=("pve3",),
 )
 def root_disk_full(site: Site) -> None:
     site.replace("free_blocks", lambda blocks, node: 0 if node is site.last_node else blocks)
@@ -267,9 +276,8 @@ def root_disk_full(site: Site) -> None:
     "Debian's installer wrote /etc/hosts so, or somebody edited it after the node had joined",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="not proven",
-    cause=(
-        "own name to an address that others reach: pve3 resolves its own name to 127.0.1.1: pve-cluster would not start"
-    ),
+    finds="own-names",
+    naming=("pve3", "pve-cluster", "127.0.1.1"),
 )
 def own_name_at_loopback(site: Site) -> None:
     def address(found: str, node: Node, other: Node) -> str:
@@ -304,7 +312,7 @@ def backup_running(site: Site) -> None:
     "somebody disarmed it for work on the network and forgot to arm it again",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="not proven",
-    cause="HA is armed: HA is disarmed, .*`ha-manager crm-command arm-ha`.*: vm:101 freeze",
+    finds="armed",
 )
 def ha_disarmed(site: Site) -> None:
     def disarm() -> None:
@@ -321,7 +329,7 @@ def ha_disarmed(site: Site) -> None:
     "somebody switched automatic rebalancing on after the update to Proxmox VE 9.2",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="not proven",
-    cause="HA doesn't rebalance guests: HA balances the nodes' load by itself .*Cluster Resource Scheduling",
+    finds="unmoved",
 )
 def load_evened_out(site: Site) -> None:
     crs = {"ha": "static", "ha-auto-rebalance": 1}
@@ -333,7 +341,8 @@ def load_evened_out(site: Site) -> None:
     "somebody serviced it and forgot to give it back",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="not proven",
-    cause="Every LRM is alive: pve3 in mode maintenance",
+    finds="lrms",
+    naming=("pve3",),
 )
 def maintenance_forgotten(site: Site) -> None:
     def forget() -> None:
@@ -348,7 +357,8 @@ def maintenance_forgotten(site: Site) -> None:
     "its time server is unreachable, or virtual machines' clocks were trusted",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="not proven",
-    cause=r"clocks agree with ours: pve3 differs by 5\.\d s",
+    finds="clocks",
+    naming=("pve3",),
 )
 def clock_off(site: Site) -> None:
     site.last_node.clock_offset += 5.0

@@ -26,7 +26,8 @@ def _started_anew(site: Site) -> Callable[[Guest], bool]:
     "the journal of its file system was damaged by the crash, and `errors=remount-ro` took it away from writers",
     caught_by=_TEST,
     verdict="rejected",
-    cause=r"audit canaries_write found harm: vm:\d+: can't write on pve\d: .*Read-only file system",
+    finds="canaries_write",
+    naming=("Read-only",),
     site="canaries",
 )
 def read_only_after_crash(site: Site) -> None:
@@ -39,7 +40,8 @@ def read_only_after_crash(site: Site) -> None:
     "its storage is thin, and the other node's copy of the pool has no space left",
     caught_by=_TEST,
     verdict="rejected",
-    cause=r"audit canaries_write found harm: vm:\d+: can't write on pve\d: .*No space left on device",
+    finds="canaries_write",
+    naming=("No space left on device",),
     site="canaries",
     long=True,
 )
@@ -53,7 +55,7 @@ def full_guest_disk_after_crash(site: Site) -> None:
     "the storage still keeps the dead node's lock on its disk",
     caught_by=_TEST,
     verdict="rejected",
-    cause=r"audit canaries_write found harm: vm:\d+: can't write on pve\d: no write reached its disk within \d+ s",
+    finds="canaries_write",
     site="canaries",
     long=True,
 )

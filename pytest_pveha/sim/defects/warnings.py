@@ -39,7 +39,8 @@ def _wrote(site: Site, program: str, text: str, priority: int, *hours: float) ->
     "smartd writes it to the log every half an hour, and mails it to root, whose mail nobody reads",
     caught_by=_POWER_LOSS,
     verdict="not proven",
-    cause=r"pve3: a disk says that it is about to fail: smartd: Device: /dev/sda \[SAT\], FAILED SMART self-check",
+    finds="warnings",
+    naming=("pve3", "/dev/sda", "FAILED"),
 )
 def disk_about_to_fail(site: Site) -> None:
     text = "Device: /dev/sda [SAT], FAILED SMART self-check. BACK UP DATA NOW!"
@@ -51,7 +52,8 @@ def disk_about_to_fail(site: Site) -> None:
     "the disk below it lied about what it had written when the power failed",
     caught_by=_POWER_LOSS,
     verdict="not proven",
-    cause="pve3: the cluster file system's database is damaged: pmxcfs: .* database disk image is malformed",
+    finds="warnings",
+    naming=("pve3",),
 )
 def cluster_database_damaged(site: Site) -> None:
     text = "[database] crit: sqlite3_step failed: database disk image is malformed"
@@ -63,7 +65,8 @@ def cluster_database_damaged(site: Site) -> None:
     "its driver and the offloading of segments do not get on; backups bring it about",
     caught_by=_EARLY,
     verdict="rejected",
-    cause=r"pve3: a network card hung \(3 lines, the last at ",
+    finds="early-warnings",
+    naming=("pve3",),
     long=True,
 )
 def card_hangs_at_night(site: Site) -> None:
@@ -75,7 +78,8 @@ def card_hangs_at_night(site: Site) -> None:
     "backups go over the network that corosync uses",
     caught_by=_EARLY,
     verdict="rejected",
-    cause=r"pve3: corosync's token was late \(3 lines, the last at ",
+    finds="early-warnings",
+    naming=("pve3",),
     long=True,
 )
 def token_late_at_night(site: Site) -> None:
@@ -99,7 +103,8 @@ def unknown_errors(site: Site) -> None:
     "its disk's cache lost writes with the power",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    cause=r"audit bad_news found harm: pve\d: a file system is damaged: kernel: EXT4-fs error",
+    finds="bad_news",
+    naming=("EXT4-fs",),
     long=True,
 )
 def file_system_damaged_by_power_loss(site: Site) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pytest_pveha.sim.defects.definition import DURATION, Catch, defect
+from pytest_pveha.sim.defects.definition import Catch, defect
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
@@ -16,12 +16,12 @@ if TYPE_CHECKING:
     "the board's no-reboot strap is set, an agent of the vendor feeds it, or the driver knows another chip",
     caught_by="suites/nodes/test_watchdog.py::test_killed_daemon_resets_its_node[other-1-pve-ha-lrm]",
     verdict="rejected",
-    cause=r"node pve\d falls silent: not within 180 s; last seen: pve\d lives on: it answers",
+    finds="not-met",
     also=[
         Catch(
             "suites/quorum/test_partition.py::test_minority_stops_before_majority_starts[other-1]",
             "rejected",
-            r"pve\d: reset by the own watchdog: not within 600 s; last seen: pve\d has the boot id it had",
+            finds="not-met",
             long=True,
         ),
     ],
@@ -35,17 +35,13 @@ def watchdog_never_bites(site: Site) -> None:
     "a BMC's watchdog firmware counts in its own, coarser steps, or somebody raised the timeout",
     caught_by="suites/nodes/test_watchdog.py::test_killed_daemon_resets_its_node[other-1-watchdog-mux]",
     verdict="rejected",
-    cause=(
-        rf"reset_after of pve\d is {DURATION}, objective at most 12 s \(watchdog: Software Watchdog, the kernel's "
-        r"own timer\): its watchdog fired too late"
-    ),
+    finds="reset_after",
     long=True,
     also=[
         Catch(
             "suites/quorum/test_partition.py::test_minority_stops_before_majority_starts[other-1]",
             "rejected",
-            r"fence_margin of cluster is -?\d+(\.\d)? s \(.*\), objective at least 20 s: a node that was cut "
-            "off died too",
+            finds="fence_margin",
             long=True,
         ),
     ],
@@ -59,7 +55,7 @@ def watchdog_bites_late(site: Site) -> None:
     "a vendor's server recovery tool, or systemd's RuntimeWatchdogSec, opened it first",
     caught_by="suites/nodes/test_watchdog.py::test_killed_daemon_resets_its_node[other-1-watchdog-mux]",
     verdict="not proven",
-    cause="LRM",
+    finds="lrms",
 )
 def watchdog_device_taken(site: Site) -> None:
     def take() -> None:
@@ -79,7 +75,7 @@ def watchdog_device_taken(site: Site) -> None:
     "somebody gave its unit Restart=always and let it remove the mark of its earlier clients",
     caught_by="suites/nodes/test_watchdog.py::test_killed_daemon_resets_its_node[other-1-watchdog-mux]",
     verdict="rejected",
-    cause=r"node pve\d falls silent: not within 180 s; last seen: pve\d lives on: it answers",
+    finds="not-met",
 )
 def mux_restarts_itself(site: Site) -> None:
     def restart(node: Node) -> None:
@@ -98,10 +94,8 @@ def mux_restarts_itself(site: Site) -> None:
     "the crash kernel of kdump hangs, or the panic came in a place from which the firmware is not reached",
     caught_by="suites/nodes/test_kernel_crash.py::test_kernel_crash_of_one_node[other-1]",
     verdict="rejected",
-    cause=(
-        r"restarts as it is set to: not within 900 s; last seen: pve\d is dark, though it is set to restart "
-        r"\(kernel.panic is 10, its watchdog is Software Watchdog\)"
-    ),
+    finds="not-met",
+    naming=("kernel.panic",),
     site="panic restarts",
     long=True,
 )
@@ -114,7 +108,7 @@ def kernel_panic_hangs(site: Site) -> None:
     "both share a driver's bug that a storm of fencing traffic brings out",
     caught_by="suites/nodes/test_kernel_crash.py::test_kernel_crash_of_one_node[other-1]",
     verdict="rejected",
-    cause=r"(pve\d) was lost too, while only pve\d was to be",
+    finds="harm-seen",
     site="panic restarts",
 )
 def panic_takes_others(site: Site) -> None:
@@ -126,7 +120,7 @@ def panic_takes_others(site: Site) -> None:
     "a kernel thread or the BMC's agent goes on feeding the hardware watchdog",
     caught_by="suites/nodes/test_hang.py::test_hang_of_one_node[other-1]",
     verdict="rejected",
-    cause=r"half_alive of pve\d is 2, objective none: a guest was started elsewhere while its old node still lived",
+    finds="half_alive",
 )
 def half_alive_node(site: Site) -> None:
     site.replace("watchdog_delay", lambda delay, node: None if node.stopped("watchdog-mux") else delay)

@@ -14,9 +14,10 @@ from journal_builder import TEST, accepted_run, chained
 from pytest_pveha.judge.records import Facts, FaultRecord, FencePathRecord, TestFacts
 from pytest_pveha.judge.requirements import COVERED, REQUIREMENTS, Answered, Requirement, answers, is_named
 from pytest_pveha.judge.rules import SINCE
-from pytest_pveha.judge.verdict import WORST_FIRST, judge
+from pytest_pveha.judge.verdict import judge
 from pytest_pveha.record.journal import Line
 from pytest_pveha.record.rules import RULES
+from pytest_pveha.terms.verdicts import WORST_FIRST
 
 SUITES = File(__file__).parents[3] / "suites"
 

@@ -11,8 +11,9 @@ import pytest
 import report_samples as samples
 
 from pytest_pveha.hooks.progress import Progress
-from pytest_pveha.report import figures, junit, words
+from pytest_pveha.report import junit, words
 from pytest_pveha.report.terminal import by_hand, detail_lines, summary_lines
+from pytest_pveha.terms import durations, figures
 from tests.unit.hooks.test_progress import Screen
 
 
@@ -205,7 +206,7 @@ def test_moments_in_words(text: str | None, said: str) -> None:
 
 def test_lengths_in_words() -> None:
     """Long durations are written in hours, minutes and seconds."""
-    assert [words.length(value) for value in (0, 59.6, 61, 7200)] == ["0 s", "1 min", "1 min 1 s", "2 h"]
+    assert [durations.length(value) for value in (0, 59.6, 61, 7200)] == ["0 s", "1 min", "1 min 1 s", "2 h"]
 
 
 def test_what_was_not_left_as_found_is_shown() -> None:

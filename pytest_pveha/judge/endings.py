@@ -1,0 +1,129 @@
+"""What the way in which a test ended says about it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any, Final
+
+from pytest_pveha.judge import old_lines, recorded
+from pytest_pveha.judge.records import TestFacts, text
+from pytest_pveha.terms import left_out
+from pytest_pveha.terms.finding import Code, Finding, define
+
+
+def _unproven(name: str, headline: str, remedy: str) -> Code:
+    return define(name, headline, remedy, "unknown", verdict="not proven")
+
+
+def _refusal(name: str, remedy: str) -> Code:
+    return define(name, "{message}", remedy, "unsafe")
+
+
+HEAL: Final = "Run “pveha heal”, and repair by hand what it reports"
+"""What to do about a dirty site."""
+
+DIRTY: Final = define("site-dirty", "{message}", HEAL, verdict="dirty")
+INTERRUPTED: Final = _unproven("interrupted", "interrupted: {message}", "Run again")
+CUT_OFF: Final = _unproven("test-cut-off", "the run was cut off while it ran", "Run “pveha heal”, then run again")
+NOT_BEGUN: Final = _unproven("not-begun", "the journal does not say that it was begun", "Run again")
+SKIPPED: Final = _unproven("skipped", "{message}", "Give the test what it lacks, or waive it in the inventory")
+ERROR: Final = define("error", "{error}: {message}", "Fix what the message names, and repeat the test", "unknown")
+
+_FAILED: Final = define("assertion-failed", "{message}", "Read in the test's details what it found")
+_NO_EFFECT: Final = "Find out why the fault had no effect, and repeat the test"
+
+_BY_ERROR: Final[Mapping[str, Code]] = {
+    "HealFailed": DIRTY,
+    "NotMet": define("step-failed", "{message}", "Read the tasks of that time, and the nodes' journals"),
+    "HarmSeen": define(
+        "harm-seen", "{message}", "Find out what else depends on the part that failed before you test it again"
+    ),
+    "AssertionError": _FAILED,
+    "Failed": _FAILED,
+    "NoEffect": define("no-effect", "{message}", _NO_EFFECT, "unknown", verdict="invalid"),
+    "WrongMachine": define(
+        "wrong-machine",
+        "{message}",
+        "Correct the labels or the inventory, and repeat the test",
+        "unknown",
+        verdict="invalid",
+    ),
+    "DeadManFired": define(
+        "undone-early", "{message}", "Find out what held the run up, and repeat the test", "unknown", verdict="invalid"
+    ),
+    "PreflightRefused": _refusal("refused", "Fix what the message names; “pveha check” shows whether it is gone"),
+    "UnsafeTarget": _refusal("no-consent", "Run “pveha plan”, and put the consent that it prints into the inventory"),
+    "SiteDirty": _refusal("not-healed-yet", HEAL),
+    "SiteBusy": _refusal("site-busy", "Wait for the other run; “pveha status” shows it"),
+    "StopAsked": _unproven("stopped", "{message}", "Run again in the next window"),
+    "Unrecorded": _unproven("unrecorded", "{message}", "Make room in the report folder, and run again"),
+    **dict.fromkeys(
+        ("UsageError", "InventoryError"),
+        _unproven("wrong-usage", "{message}", "Correct the inventory or the test, and run again"),
+    ),
+    "Skipped": SKIPPED,
+    "Interrupted": INTERRUPTED,
+    "KeyboardInterrupt": INTERRUPTED,
+}
+"""Class of a test's error → its code. Any other error means that we couldn't tell."""
+
+_NOT_RUN: Final = ("Skipped", "Interrupted", "KeyboardInterrupt", "StopAsked")
+
+
+def _skipped_as(verdict: str, close: Mapping[str, Any]) -> str | None:
+    """Return the reason if the test skipped itself with ``VERDICT: reason``."""
+    word, colon, reason = text(close.get("reason")).partition(": ")
+    return reason if colon and word == verdict else None
+
+
+def out_of_scope(test: TestFacts) -> Finding | None:
+    """Return why the test doesn't apply to the live site, if it said so before it broke anything; else None."""
+    reasons = [
+        _skipped_as("not applicable", close) if close.get("outcome") == "skipped" else None for close in test.closes
+    ]
+    if not reasons or None in reasons or test.faults:
+        return None
+    return left_out.NOT_APPLICABLE(why=reasons[0])
+
+
+def was_cut_short(test: TestFacts) -> bool:
+    """Return whether the test was skipped, refused, interrupted or cut off, which explains all unknown results."""
+    if not test.closes:
+        return True
+    for close in test.closes:
+        error = text(close.get("error"))
+        if close.get("outcome") in ("skipped", "interrupted") or error in _NOT_RUN:
+            return True
+        if _BY_ERROR.get(error, ERROR)().verdict == "not proven" and not _broke_something(test):
+            return True
+    return False
+
+
+def findings(test: TestFacts) -> list[Finding]:
+    """Return the findings about the test's beginning and end."""
+    found = [] if test.opened else [NOT_BEGUN()]
+    return found + ([one for close in test.closes for one in _of_close(test, close)] if test.closes else [CUT_OFF()])
+
+
+def _broke_something(test: TestFacts) -> bool:
+    return any("fault.inject" in fault.kinds for fault in test.faults)
+
+
+def _of_close(test: TestFacts, close: Mapping[str, Any]) -> list[Finding]:
+    outcome, error = text(close.get("outcome")), text(close.get("error"))
+    message = _skipped_as("not proven", close) or text(close.get("reason")) or "no reason was given"
+    if error == "SiteDirty" and _broke_something(test):
+        return [DIRTY(message=message)]
+    if outcome == "interrupted":
+        return [INTERRUPTED(message=message)]
+    if outcome == "passed" and not error:
+        return []
+    code = _BY_ERROR.get(error, SKIPPED if outcome == "skipped" else ERROR)
+    general = code(message=message, **({"error": error or outcome or "it ended"} if code is ERROR else {}))
+    own = recorded.written(close) or [
+        finding for row in test.expects if old_lines.is_about(close, row) for finding in recorded.of_expectation(row)
+    ]
+    # the error's class decides the verdict, whatever it carries
+    own = [replace(finding, level=general.level, verdict=general.verdict) for finding in own]
+    return own or [general]

@@ -1,0 +1,94 @@
+"""Whether each fault took effect, lasted as long as the test needed it, and was healed."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from pytest_pveha.judge.endings import HEAL
+from pytest_pveha.judge.records import SECOND, FaultRecord, FiredRecord, TestFacts
+from pytest_pveha.terms.finding import Finding, define
+
+_SELF_HEAL_TIME: Final = 300 * SECOND
+"""How long a node may take to undo a fault by itself (ns): it asks a BMC up to three times."""
+
+_REPEAT: Final = "Find out why in the test's details, and repeat the test"
+
+NOT_HEALED: Final = define("not-healed", "{fault} was not healed", HEAL, verdict="dirty")
+HEAL_UNSEEN: Final = define(
+    "heal-not-seen",
+    "{fault} was closed as healed, but nobody saw that it was undone",
+    "Check the site",
+    verdict="dirty",
+)
+UNDONE: Final = define(
+    "undone-unasked",
+    "{nodes} undid {fault} without being asked, possibly before it was healed or while another fault was in force",
+    "Find out what held the run up, and repeat the test",
+    "unknown",
+    verdict="invalid",
+)
+NOT_INJECTED: Final = define(
+    "not-injected", "{fault} was planned but not injected, so nothing is proven", _REPEAT, "unknown", verdict="invalid"
+)
+NO_EFFECT: Final = define(
+    "fault-without-effect",
+    "{fault} took no effect, so what followed proves nothing",
+    "Find out why the fault had no effect, and repeat the test",
+    "unknown",
+    verdict="invalid",
+)
+NO_PLAN: Final = define(
+    "fault-without-plan", "{fault} has no plan in this journal, so lines are missing", "Repeat the test", "unknown"
+)
+MOMENT_UNSEEN: Final = define("effect-not-timed", "nobody saw when {fault} took effect", _REPEAT, "unknown")
+EFFECT_UNSEEN: Final = define("effect-not-seen", "we can't tell whether {fault} took effect", _REPEAT, "unknown")
+
+
+def of_heal(fault: FaultRecord) -> list[Finding]:
+    """Return the finding that the fault wasn't seen to be undone."""
+    name = fault.fault or "a fault"
+    if fault.outcome == "not_injected" or (fault.outcome == "healed" and fault.healed == "yes"):
+        return []
+    return [HEAL_UNSEEN(fault=name) if fault.outcome == "healed" else NOT_HEALED("", fault.healed_saw, fault=name)]
+
+
+def of_dead_men(test: TestFacts) -> list[Finding]:
+    """Return a finding for each time that nodes may have undone a fault too early."""
+    return [
+        UNDONE(nodes=list(fired.nodes), fault=fault.fault)
+        for fault in test.faults
+        for fired in fault.fired
+        if not _surely_after_heal(test, fault, fired)
+    ]
+
+
+def _surely_after_heal(test: TestFacts, fault: FaultRecord, fired: FiredRecord) -> bool:
+    """Return whether the node surely acted after its fault was undone and while no other fault was in force.
+
+    It may go on for a while, and could then undo a later fault too.
+    """
+    low, high = fired.low, fired.high
+    if low is None or high is None or low > high or fault.healed_at is None or low <= fault.healed_at:
+        return False
+    others = [other for other in test.faults if other is not fault and "fault.inject" in other.kinds]
+    return all(
+        (other.healed_at is not None and other.healed_at < low)
+        or (other.before is not None and other.before > high + _SELF_HEAL_TIME)
+        for other in others
+    )
+
+
+def of_effect(test: TestFacts, fault: FaultRecord) -> list[Finding]:
+    """Return the finding that the fault wasn't seen to take effect."""
+    name = fault.fault or "a fault"
+    if "fault.plan" not in fault.kinds:
+        return [NO_PLAN(fault=name)]
+    if "fault.inject" not in fault.kinds or fault.outcome == "not_injected":
+        if any(close.get("outcome") != "passed" for close in test.closes):
+            return []  # the test's own error says why
+        return [NOT_INJECTED(fault=name)]
+    if fault.effect == "no":
+        return [NO_EFFECT("", fault.effect_saw, fault=name)]
+    if fault.effect != "yes":
+        return [EFFECT_UNSEEN("", fault.effect_saw, fault=name)]
+    return [MOMENT_UNSEEN(fault=name)] if fault.bounds is None else []

@@ -1,0 +1,65 @@
+"""The findings in lines that versions before rules 5 wrote, and in no others.
+
+Those lines have only sentences. This is the only module that reads sentences, and they no longer change.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any, Final
+
+from pytest_pveha.judge.records import text
+from pytest_pveha.terms import left_out
+from pytest_pveha.terms.finding import Code, Finding, literal
+
+_WAIVER: Final = re.compile(r"(?P<why>.*) \((?P<owner>.*), until (?P<until>\d{4}-\d\d-\d\d)\)", re.DOTALL)
+
+_LEFT_OUT: Final = {
+    "scope ": left_out.OUTSIDE_SCOPE,
+    "it does not fit into ": left_out.LATER,
+    "it takes about ": left_out.TOO_LONG,
+    "not drawn": left_out.NOT_DRAWN,
+    "it only looks": left_out.ONLY_LOOKS,
+    "other tests take the power from the other nodes": left_out.COVERED,
+}
+"""The beginning of a reason → its code."""
+
+
+def why_left_out(listed: str, row: Mapping[str, Any]) -> Finding:
+    """Return why a test is in that list of the opening line."""
+    reason = text(row.get("reason"))
+    if listed == "waived" and (waiver := _WAIVER.fullmatch(reason)):
+        return left_out.WAIVED(**waiver.groupdict())
+    whole_lists = {
+        "waived": left_out.WAIVED,
+        "not_applicable": left_out.NOT_APPLICABLE,
+        "unprovable": left_out.UNPROVABLE,
+    }
+    by_reason = (code for begin, code in _LEFT_OUT.items() if reason.startswith(begin))
+    finding = (whole_lists.get(listed) or next(by_reason, left_out.DESELECTED))()
+    return replace(finding, headline=reason) if reason else finding
+
+
+def of_check(row: Mapping[str, Any]) -> Finding:
+    """Return what a readiness check or an audit found that didn't say yes."""
+    name = text(row.get("id")) or text(row.get("audit")) or "unnamed-check"
+    title, saw = text(row.get("title")) or name, text(row.get("saw"))
+    code = Code(name, f"the check “{literal(title)}” failed", literal(text(row.get("advice"))))
+    return code("", saw) if row.get("answer") == "no" else code.unknown(f"the check “{title}” can't tell", "", saw)
+
+
+def is_about(close: Mapping[str, Any], expectation: Mapping[str, Any]) -> bool:
+    """Return whether that expectation ended the test."""
+    error, reason = text(close.get("error")), text(close.get("reason"))
+    if error != ("NotMet" if expectation.get("outcome") == "not_met" else "CantTell"):
+        return False
+    return reason.startswith(f"{text(expectation.get('condition'))}: ") and reason.endswith(
+        text(expectation.get("saw"))
+    )
+
+
+def is_whole_quorum(expectation: Mapping[str, Any]) -> bool:
+    """Return whether the test waited for every node to be quorate with all others."""
+    return "quorum is whole" in text(expectation.get("condition"))

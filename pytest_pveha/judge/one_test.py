@@ -1,0 +1,153 @@
+"""Judges one test: every part of its record gives findings, and the worst that counts is the verdict."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+from pytest_pveha.judge import endings, fault_findings, recorded, rules
+from pytest_pveha.judge.claims import ClaimVerdict, evaluate
+from pytest_pveha.judge.measures.harm import violations
+from pytest_pveha.judge.phases import Phase, phases
+from pytest_pveha.judge.recorded import NOT_THERE
+from pytest_pveha.judge.records import TestFacts, text
+from pytest_pveha.judge.rules.harm_found_by_audits import harm_found_by_audits
+from pytest_pveha.terms.finding import Finding, define, in_words, some
+from pytest_pveha.terms.verdicts import worst
+
+SPOILT: Final = define(
+    "journal-damaged",
+    "the journal's {line}, so something that the test observed is unknown",
+    "Repeat the test, and report this if it happens again",
+    "unknown",
+)
+NO_CLAIM: Final = define(
+    "no-claim",
+    "it makes no claim, so it proves nothing",
+    "End the test with run.claim or run.confirm",
+    "unknown",
+    verdict="not proven",
+)
+ABSENT: Final = define(
+    "not-there", "{why}", "Nothing, if the site isn't meant to have it", "unknown", verdict="not proven"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class TestVerdict:
+    """One test's verdict, and its cause in one sentence."""
+
+    __test__ = False
+
+    id: str
+    title: str
+    verdict: str
+    reason: str
+    claims: tuple[ClaimVerdict, ...] = ()
+    phases: tuple[Phase, ...] = ()
+    repaired: tuple[str, ...] = ()
+    """What the run put right after the test, since the cluster didn't."""
+    findings: tuple[Finding, ...] = ()
+    """All that it found, causes first. ``reason`` tells the first of those that have its verdict."""
+
+    @classmethod
+    def of(cls, test: str, title: str, findings: Sequence[Finding], accepted: str = "") -> TestVerdict:
+        """Return the verdict that these findings give; ``accepted`` is the reason if none of them counts."""
+        counting = [finding for finding in findings if finding.counts]
+        verdict = worst(finding.verdict for finding in counting)
+        reason = in_words(finding for finding in counting if finding.verdict == verdict)
+        if verdict == "dirty" and (also := [finding for finding in counting if finding.verdict == "rejected"]):
+            reason += f" (also found: {in_words(also)})"
+        return cls(test, title, verdict, reason or accepted, findings=tuple(findings))
+
+    @classmethod
+    def left_out(cls, test: str, title: str, verdict: str, why: Finding) -> TestVerdict:
+        """Return the verdict on a test that didn't run."""
+        return cls(test, title, verdict, why.text, findings=(replace(why, verdict=verdict),))
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the test's object in verdict.json."""
+        return {
+            "id": self.id,
+            "title": self.title,
+            "verdict": self.verdict,
+            "reason": self.reason,
+            "findings": [finding.to_json() for finding in self.findings],
+            "claims": [claim.to_json() for claim in self.claims],
+            "phases": [
+                {"name": phase.name, "start": phase.start, "low": phase.low, "high": phase.high, "source": phase.source}
+                for phase in self.phases
+            ],
+            "repaired": list(self.repaired),
+        }
+
+
+def judged(test: TestFacts, version: int) -> TestVerdict:
+    """Judge the test by its claims, and by the rules for every test that its journal's version has."""
+    if (why := endings.out_of_scope(test)) is not None:
+        return TestVerdict.left_out(test.id, test.title, "not applicable", why)
+    claims = tuple(evaluate(test, claim) for claim in test.claims)
+    always_claimed = tuple(rules.judged(test, version))
+    findings = _each_once(_findings(test, claims, always_claimed))
+    if all(claim.verdict == "not proven" for claim in claims) and not any(finding.counts for finding in findings):
+        absent = [text(row.get("saw")) for row in test.expects if row.get("outcome") == NOT_THERE and not test.faults]
+        findings += [ABSENT(why=saw) for saw in dict.fromkeys(absent) if saw] or [NO_CLAIM()]
+    met = some([claim.statement for claim in claims if claim.verdict == "accepted"])
+    return replace(
+        TestVerdict.of(test.id, test.title, _with_failed_tasks(test, findings), f"every claim holds: {met}"),
+        claims=(*claims, *always_claimed),
+        phases=tuple(phases(test)),
+        repaired=tuple(dict.fromkeys(test.repairs)),
+    )
+
+
+def _findings(test: TestFacts, claims: Sequence[ClaimVerdict], always_claimed: Sequence[ClaimVerdict]) -> list[Finding]:
+    """Return what the test found, causes first."""
+    audited = [finding for row in test.audits for finding in recorded.of_check(row)]
+    broken = [claim for claim in always_claimed if claim.verdict != "accepted"]
+    missed = [claim for claim in claims if claim.verdict not in ("accepted", "not proven")]
+    if said := {finding.verdict for finding in audited}:  # these say the same, and more
+        broken = [claim for claim in broken if claim.measure != harm_found_by_audits.__name__]
+        missed = [claim for claim in missed if claim.measure != violations.__name__ or claim.verdict not in said]
+    broken = rules.without_echoes(broken)
+    first_of_rule = {claim.measure: claim for claim in reversed(broken) if rules.is_cause(claim)}
+    causes = [claim for claim in broken if claim in first_of_rule.values()]  # more would crowd out what led to them
+    findings = [
+        *_of(causes),
+        *endings.findings(test),
+        *(finding for fault in test.faults for finding in fault_findings.of_heal(fault)),
+        *(finding for fault in test.faults for finding in fault_findings.of_effect(test, fault)),
+        # an expectation about a topic counts only for tests that claim it
+        *(finding for row in test.expects if not text(row.get("topic")) for finding in recorded.of_expectation(row)),
+        *audited,
+        *_of(missed),
+        *(SPOILT(line=line) for line in test.spoilt),
+        *_of(claim for claim in broken if claim not in causes),
+    ]
+    if fired := fault_findings.of_dead_men(test):  # the fault ended too early, so what it missed proves nothing
+        findings = [*(finding for finding in findings if finding.verdict == "dirty"), *audited, *fired]
+    if endings.was_cut_short(test):
+        findings = [finding for finding in findings if finding.verdict not in ("inconclusive", "invalid")]
+    return findings
+
+
+def _of(claims: Iterable[ClaimVerdict]) -> list[Finding]:
+    return [finding for claim in claims for finding in claim.findings]
+
+
+def _each_once(findings: Iterable[Finding]) -> list[Finding]:
+    """Return the findings without repetitions: an event may look twice, and a test's error repeats its expectation."""
+    first: dict[tuple[str, ...], Finding] = {}
+    for finding in findings:
+        condition = text(finding.fields.get("condition"))
+        first.setdefault((finding.code, finding.level, finding.verdict, condition or finding.text), finding)
+    return list(first.values())
+
+
+def _with_failed_tasks(test: TestFacts, findings: Sequence[Finding]) -> list[Finding]:
+    """Add to the first failure how the cluster's tasks failed, which often names the cause."""
+    verdict = worst(finding.verdict for finding in findings if finding.level == "fail")
+    first = next((finding for finding in findings if (finding.level, finding.verdict) == ("fail", verdict)), None)
+    tasks = f"failed meanwhile: {some(test.failed_tasks)}"
+    return [finding.noting(tasks) if finding is first and test.failed_tasks else finding for finding in findings]

@@ -1,0 +1,51 @@
+"""How near a claim's value came to its objective."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, Final
+
+from pytest_pveha.terms.figures import direction
+
+_RANK: Final = {"accepted": 0, "rejected": 2}
+"""Accepted claims come before all others, rejected ones after them."""
+
+
+def origin(claim: Mapping[str, Any]) -> float:
+    """Return the value of a site on which nothing happened: no second lost, an answer once as slow as before."""
+    return 1.0 if claim["unit"] == "times" else 0.0
+
+
+def used(claim: Mapping[str, Any]) -> float | None:
+    """Return the share of the objective that the claim used up: 1 is the limit, more is past it.
+
+    This counts the worst value that the error bounds allow. None if there is no such share, as of a count.
+    """
+    low, high, limit, start = claim["low"], claim["high"], claim["objective"], origin(claim)
+    if claim["unit"] == "count" or limit is None or limit <= start or low is None or claim.get("op") == "none":
+        return None
+    if direction(claim) == "at_least":
+        return float((limit - start) / (low - start)) if low > start else math.inf
+    return math.inf if high is None else float((high - start) / (limit - start))
+
+
+def strain(claim: Mapping[str, Any]) -> tuple[int, float]:
+    """Return a sort key that is greatest for the claim that is worst, or nearest to its objective."""
+    share = used(claim)
+    return _RANK.get(claim["verdict"], 1), -1.0 if share is None else share
+
+
+def tightest(claims: Iterable[Mapping[str, Any]]) -> Mapping[str, Any] | None:
+    """Return the claim that failed worst or else came nearest to its objective; None if none has a margin."""
+    failed = ("rejected", "inconclusive")
+    with_margin = [claim for claim in claims if used(claim) is not None or claim["verdict"] in failed]
+    return max(with_margin, key=strain, default=None)
+
+
+def worst(claims: Sequence[Mapping[str, Any]], most: int) -> list[Mapping[str, Any]]:
+    """Return the claims in their order, but only the ``most`` worst if there are more."""
+    if len(claims) <= most:
+        return list(claims)
+    chosen = sorted(range(len(claims)), key=lambda index: strain(claims[index]), reverse=True)[:most]
+    return [claims[index] for index in sorted(chosen)]

@@ -1,0 +1,29 @@
+"""What a test finds if a condition doesn't come true, and the condition has no words of its own."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from pytest_pveha.terms.finding import Code, Finding, define
+
+WHOLE_QUORUM: Final = "quorum-whole"
+"""The code of the condition with which an incident's last phase begins."""
+
+NOT_MET: Final = define(
+    "not-met",
+    "we waited {within:duration} for this in vain: {condition}",
+    "Read in the test's time line what happened instead, and in the nodes' journals why",
+)
+
+
+def not_met(code: Code, condition: str, within: float | None, saw: str, /, **fields: object) -> Finding:
+    """Return the finding that the condition was false until the end of the wait."""
+    return code(
+        str(fields.pop("subject", "")), saw and f"last seen: {saw}", **fields, condition=condition, within=within
+    )
+
+
+def not_seen(code: Code, condition: str, within: float | None, saw: str) -> Finding:
+    """Return the finding that nothing usable was seen at the end of the wait."""
+    headline = f"we can't tell whether this came true: {condition}"
+    return code.unknown(headline, "", saw, condition=condition, within=within)

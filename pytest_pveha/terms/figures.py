@@ -1,0 +1,96 @@
+"""A claim's value and objective as people read them. A claim is its object in verdict.json.
+
+With ``exact``, durations stay in seconds, which programs read in JUnit.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from typing import Any, Final
+
+from pytest_pveha.terms import durations
+
+OPERATORS: Final = {"at_most": "at most ", "at_least": "at least ", "": ""}
+
+
+def direction(claim: Mapping[str, Any]) -> str:
+    """Return ``at_most`` or ``at_least``, whichever the objective demands; empty if that is unknown.
+
+    verdict.json may lack it, but an accepted or rejected interval nearly always implies it.
+    """
+    low, high, limit = claim["low"], claim["high"], claim["objective"]
+    if claim.get("op"):
+        return "at_most" if claim["op"] == "none" else str(claim["op"]) if claim["op"] in OPERATORS else ""
+    if limit is None or low is None or claim["verdict"] not in {"accepted", "rejected"}:
+        return ""
+    if claim["verdict"] == "accepted":
+        ceiling, floor = high is not None and high <= limit, low >= limit
+    else:
+        ceiling, floor = low > limit, high is not None and high < limit
+    if ceiling == floor:
+        return ""
+    return "at_most" if ceiling else "at_least"
+
+
+def quantity(value: float, unit: str, *, exact: bool = False) -> str:
+    """Return a number with its unit: ``2 min 37 s``, ``6 h``, ``1.2 times``, ``3``."""
+    if unit == "s" and not exact:
+        return durations.duration(value)
+    return f"{value:g}" if unit == "count" else f"{durations.tenth(value)} {unit}"
+
+
+def figure(claim: Mapping[str, Any], *, exact: bool = False) -> str:
+    """Return the measured value: ``2 min 37 s``, ``more than 10 min``, ``0 to 2``, or ``unknown``."""
+    value, low, high, unit, limit = claim["value"], claim["low"], claim["high"], claim["unit"], claim["objective"]
+    if value is not None:
+        # a value that missed its objective must not be rounded to it
+        hidden = claim["verdict"] != "accepted" and limit is not None and quantity(value, unit) == quantity(limit, unit)
+        return quantity(value, unit, exact=exact or hidden)
+    if low is None:
+        return "unknown"
+    if high is None:
+        return f"{'more than' if claim['censored'] else 'at least'} {quantity(low, unit, exact=exact)}"
+    return _span(low, high, unit, exact=exact)
+
+
+def _span(low: float, high: float, unit: str, *, exact: bool = False) -> str:
+    first, last = quantity(low, unit, exact=exact), quantity(high, unit, exact=exact)
+    return f"{first.removesuffix(f' {unit}') if exact else first} to {last}"
+
+
+def error(claim: Mapping[str, Any]) -> str:
+    """Return the error bounds: ``± 0.3 s``, ``0.0 s to 1.0 s``; empty if the value is exact or unknown."""
+    return _error(claim["value"], claim["low"], claim["high"], claim["unit"])
+
+
+def _error(value: float | None, low: float | None, high: float | None, unit: str, *, exact: bool = False) -> str:
+    if value is None or low is None or high is None or low == high:
+        return ""
+    below, above = value - low, high - value
+    if abs(below - above) < 0.15 and not exact:
+        return f"± {quantity(math.ceil(round(max(below, above, 0.1) * 10, 3)) / 10, unit)}"
+    return _span(low, high, unit, exact=exact)
+
+
+def objective(claim: Mapping[str, Any], *, exact: bool = False) -> str:
+    """Return the objective: ``at most 5 min``, ``none``, ``not set``."""
+    limit, unit = claim["objective"], claim["unit"]
+    if claim.get("op") == "none":
+        return "none"
+    if limit is None:
+        return "not set"
+    text = durations.limit(limit) if unit == "s" and not exact else f"{limit:g} {unit}".removesuffix(" count")
+    return f"{OPERATORS[direction(claim)]}{text}"
+
+
+def bounded(claim: Mapping[str, Any], *, exact: bool = False) -> str:
+    """Return the value with its error bounds: ``2 min 17 s (± 1.1 s)``."""
+    bounds = _error(claim["value"], claim["low"], claim["high"], claim["unit"], exact=exact)
+    return f"{figure(claim, exact=exact)}{f' ({bounds})' if bounds else ''}"
+
+
+def statement(claim: Mapping[str, Any], *, exact: bool = False) -> str:
+    """Return value, error bounds and objective: ``2 min 17 s (± 1.1 s), objective at most 4 min``."""
+    limit = "none allowed" if claim.get("op") == "none" else f"objective {objective(claim, exact=exact)}"
+    return f"{bounded(claim, exact=exact)}, {limit}"

@@ -1,0 +1,50 @@
+"""Why a test is not part of a run. The plan and the journal list each such test with one of these codes."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from pytest_pveha.terms.finding import Code, Finding, define
+
+
+def _reason(name: str, headline: str, remedy: str, verdict: str = "not proven") -> Code:
+    return define(name, headline, remedy, "unknown", verdict=verdict)
+
+
+_SELECT: Final = "Run them too, without -k and paths"
+_AGAIN: Final = "Repeat the same command in the next window"
+
+DESELECTED: Final = _reason("deselected", "left out on the command line", _SELECT)
+NOT_DRAWN: Final = _reason("not-drawn", "not drawn", "Run more scenarios, or all tests")
+NOT_COLLECTED: Final = _reason("not-collected", "it could not be collected", "Correct the file, and run again")
+FILE_SKIPPED: Final = _reason("file-skipped", "it was skipped as a whole", "Give the file what it lacks, and run again")
+OUTSIDE_SCOPE: Final = _reason("outside-scope", "scope {scope}", "Run with --pveha-scope all")
+COVERED: Final = _reason(
+    "covered", "other tests take the power from the other nodes (scope covering)", "Run with --pveha-scope all"
+)
+LATER: Final = _reason("later-run", "it does not fit into {within}; planned for run {number}", _AGAIN)
+TOO_LONG: Final = _reason(
+    "too-long", "it takes about {takes:duration}, and --pveha-within allows {within}", "Give --pveha-within more time"
+)
+ONLY_LOOKS: Final = _reason(
+    "only-looks",
+    "it only looks, and was not selected; -m 'destructive or readiness' takes it too",
+    "Run with -m 'destructive or readiness'",
+)
+UNPROVABLE: Final = _reason(
+    "lacks-redundancy", "{why}", "Add that redundancy and describe it in the inventory, or waive the test"
+)
+NOT_APPLICABLE: Final = _reason("not-applicable", "{why}", "", "not applicable")
+WAIVED: Final = _reason(
+    "waived", "{why} ({owner}, until {until})", "Remove the cause before the waiver expires, and run the test", "waived"
+)
+
+NOT_SELECTED: Final = frozenset(
+    code.name for code in (DESELECTED, NOT_DRAWN, NOT_COLLECTED, FILE_SKIPPED, OUTSIDE_SCOPE, LATER, TOO_LONG)
+)
+"""The codes of tests whose absence makes a run partial."""
+
+
+def row(test: str, title: str, why: Finding) -> dict[str, Any]:
+    """Return a test that is left out, as plans and journals list it."""
+    return {"id": test, "title": title, "reason": why.text, "finding": why.to_json()}

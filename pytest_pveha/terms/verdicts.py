@@ -1,0 +1,22 @@
+"""The words of verdicts, and the ids that aren't tests."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+WORST_FIRST: Final = ("dirty", "rejected", "invalid", "inconclusive", "not proven", "accepted")
+UNCOUNTED: Final = ("not applicable", "waived")
+"""Verdicts that are listed but don't count."""
+
+GATE: Final = "gate"
+"""The id among the tests of the readiness checks before the first fault."""
+END: Final = "end"
+"""The id of the readiness checks at the end of a run. They are listed as a test only if they found something."""
+RUN: Final = "run"
+"""The id in verdict.json of reasons why the run as a whole is not proven."""
+
+
+def worst(verdicts: Iterable[str], default: str = "accepted") -> str:
+    """Return the worst of the verdicts."""
+    return min(verdicts, key=WORST_FIRST.index, default=default)
