@@ -17,6 +17,7 @@ from pytest_pveha.inventory.document import Document, InventoryFinding, Where, p
 from pytest_pveha.inventory.findings import findings
 from pytest_pveha.inventory.model import Inventory
 from pytest_pveha.inventory.rules import broken_rules
+from pytest_pveha.terms.levels import Levels
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,6 +66,11 @@ class InventoryFile:
             return None
         named = {guest.id for guest in self.model.guests}
         return frozenset(named | set(consent.bystanders if consent else ()))
+
+    @property
+    def levels(self) -> Levels:
+        """Return the levels that the site has raised or lowered."""
+        return Levels({code: (changed.level, changed.reason) for code, changed in self.model.levels.items()})
 
     @property
     def never_touch(self) -> frozenset[str]:

@@ -14,7 +14,7 @@ from pytest_pveha.inventory.people import Consent, Evidence, Organisation
 from pytest_pveha.inventory.simulated import Simulator
 from pytest_pveha.inventory.storage import Backup, Ceph, Replication, SharedStorage
 from pytest_pveha.inventory.values import Label, NetworkName, NodeName, StorageId
-from pytest_pveha.inventory.workload import Guest, Objectives, Waiver
+from pytest_pveha.inventory.workload import ChangedLevel, Guest, Objectives, Waiver
 
 
 class Inventory(Block):
@@ -54,6 +54,8 @@ class Inventory(Block):
     """Who signs, runs and accepts the tests."""
     waivers: tuple[Waiver, ...] = ()
     """Tests that may fail for now."""
+    levels: Mapping[Label, ChangedLevel] = Field(default_factory=dict)
+    """Findings that this site raises or lowers, by their codes. `pveha explain CODE` prints the lines."""
     simulator: Simulator | None = None
     """If present, the site is simulated."""
 

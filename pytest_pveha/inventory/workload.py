@@ -151,6 +151,15 @@ class Objectives(Block):
         return tier.model_copy(update=override.model_dump(exclude_none=True)) if override else tier
 
 
+class ChangedLevel(Block):
+    """Another level for the findings with one code."""
+
+    level: Literal["fail", "warning"]
+    """`fail` rejects the test; `warning` is shown and changes no verdict."""
+    reason: Label
+    """Why this site needs that level. The report prints it."""
+
+
 class Waiver(Block):
     """A test that may fail for now, with an owner and an end date."""
 

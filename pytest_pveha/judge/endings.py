@@ -16,6 +16,10 @@ def _unproven(name: str, headline: str, remedy: str) -> Code:
     return define(name, headline, remedy, "unknown", verdict="not proven")
 
 
+def _failure(name: str, remedy: str) -> Code:
+    return define(name, "{message}", remedy, ends_test=True)
+
+
 def _refusal(name: str, remedy: str) -> Code:
     return define(name, "{message}", remedy, "unsafe")
 
@@ -30,15 +34,13 @@ NOT_BEGUN: Final = _unproven("not-begun", "the journal does not say that it was 
 SKIPPED: Final = _unproven("skipped", "{message}", "Give the test what it lacks, or waive it in the inventory")
 ERROR: Final = define("error", "{error}: {message}", "Fix what the message names, and repeat the test", "unknown")
 
-_FAILED: Final = define("assertion-failed", "{message}", "Read in the test's details what it found")
+_FAILED: Final = _failure("assertion-failed", "Read in the test's details what it found")
 _NO_EFFECT: Final = "Find out why the fault had no effect, and repeat the test"
 
 _BY_ERROR: Final[Mapping[str, Code]] = {
     "HealFailed": DIRTY,
-    "NotMet": define("step-failed", "{message}", "Read the tasks of that time, and the nodes' journals"),
-    "HarmSeen": define(
-        "harm-seen", "{message}", "Find out what else depends on the part that failed before you test it again"
-    ),
+    "NotMet": _failure("step-failed", "Read the tasks of that time, and the nodes' journals"),
+    "HarmSeen": _failure("harm-seen", "Find out what else depends on the part that failed before you test it again"),
     "AssertionError": _FAILED,
     "Failed": _FAILED,
     "NoEffect": define("no-effect", "{message}", _NO_EFFECT, "unknown", verdict="invalid"),

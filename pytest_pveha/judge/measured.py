@@ -10,7 +10,7 @@ from typing import Literal
 
 from pytest_pveha.terms.finding import Finding
 
-Comparison = Literal["accepted", "rejected", "inconclusive", "not proven"]
+Comparison = Literal["accepted", "rejected", "inconclusive", "not proven", "warning"]
 
 
 @dataclass(frozen=True, slots=True)

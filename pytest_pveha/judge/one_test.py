@@ -14,7 +14,11 @@ from pytest_pveha.judge.recorded import NOT_THERE
 from pytest_pveha.judge.records import TestFacts, text
 from pytest_pveha.judge.rules.harm_found_by_audits import harm_found_by_audits
 from pytest_pveha.terms.finding import Finding, define, in_words, some
+from pytest_pveha.terms.levels import Levels
 from pytest_pveha.terms.verdicts import worst
+
+WITH_LEVELS: Final = 5
+"""The first version of the rules for judging in which a finding can be a warning."""
 
 SPOILT: Final = define(
     "journal-damaged",
@@ -83,31 +87,51 @@ class TestVerdict:
         }
 
 
-def judged(test: TestFacts, version: int) -> TestVerdict:
+def judged(test: TestFacts, version: int, levels: Levels) -> TestVerdict:
     """Judge the test by its claims, and by the rules for every test that its journal's version has."""
     if (why := endings.out_of_scope(test)) is not None:
         return TestVerdict.left_out(test.id, test.title, "not applicable", why)
-    claims = tuple(evaluate(test, claim) for claim in test.claims)
-    always_claimed = tuple(rules.judged(test, version))
-    findings = _each_once(_findings(test, claims, always_claimed))
+    audited = [levels.of(recorded.of_check(row)) for row in test.audits]
+    test = replace(test, audits=[_as_counted(row, found) for row, found in zip(test.audits, audited, strict=True)])
+    claims = tuple(_at_level(evaluate(test, claim), version, levels) for claim in test.claims)
+    always_claimed = tuple(_at_level(claim, version, levels) for claim in rules.judged(test, version))
+    findings = _each_once(_findings(test, claims, always_claimed, [finding for found in audited for finding in found]))
     if all(claim.verdict == "not proven" for claim in claims) and not any(finding.counts for finding in findings):
         absent = [text(row.get("saw")) for row in test.expects if row.get("outcome") == NOT_THERE and not test.faults]
         findings += [ABSENT(why=saw) for saw in dict.fromkeys(absent) if saw] or [NO_CLAIM()]
     met = some([claim.statement for claim in claims if claim.verdict == "accepted"])
+    warnings = in_words(finding for finding in findings if not finding.counts)
+    accepted = f"with a warning: {warnings}" if warnings else f"every claim holds: {met}"
     return replace(
-        TestVerdict.of(test.id, test.title, _with_failed_tasks(test, findings), f"every claim holds: {met}"),
+        TestVerdict.of(test.id, test.title, _with_failed_tasks(test, findings), accepted),
         claims=(*claims, *always_claimed),
         phases=tuple(phases(test)),
         repaired=tuple(dict.fromkeys(test.repairs)),
     )
 
 
-def _findings(test: TestFacts, claims: Sequence[ClaimVerdict], always_claimed: Sequence[ClaimVerdict]) -> list[Finding]:
+def _as_counted(audit: dict[str, Any], findings: Sequence[Finding]) -> dict[str, Any]:
+    """Return the audit with the answer that measures and rules count: warnings are no harm."""
+    verdict = worst(finding.verdict for finding in findings if finding.counts)
+    return {**audit, "answer": {"accepted": "yes", "rejected": "no"}.get(verdict, "cant_tell")}
+
+
+def _at_level(claim: ClaimVerdict, version: int, levels: Levels) -> ClaimVerdict:
+    """Return the claim at the site's levels. Under the rules before there were levels, everything counts."""
+    if version < WITH_LEVELS:
+        return replace(claim, findings=tuple(finding.at("fail") for finding in claim.findings))
+    findings = tuple(levels.of(claim.findings))
+    only_warns = findings and not any(finding.counts for finding in findings)
+    return replace(claim, findings=findings, verdict="warning" if only_warns else claim.verdict)
+
+
+def _findings(
+    test: TestFacts, claims: Sequence[ClaimVerdict], always_claimed: Sequence[ClaimVerdict], audited: Sequence[Finding]
+) -> list[Finding]:
     """Return what the test found, causes first."""
-    audited = [finding for row in test.audits for finding in recorded.of_check(row)]
     broken = [claim for claim in always_claimed if claim.verdict != "accepted"]
     missed = [claim for claim in claims if claim.verdict not in ("accepted", "not proven")]
-    if said := {finding.verdict for finding in audited}:  # these say the same, and more
+    if said := {finding.verdict for finding in audited if finding.counts}:  # these say the same, and more
         broken = [claim for claim in broken if claim.measure != harm_found_by_audits.__name__]
         missed = [claim for claim in missed if claim.measure != violations.__name__ or claim.verdict not in said]
     broken = rules.without_echoes(broken)

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from itertools import combinations
-from typing import Any
+from typing import Any, get_args
 
+from pytest_pveha.judge.measured import Comparison
 from pytest_pveha.judge.phases import NAMES
 from pytest_pveha.judge.verdict import SCHEMA
 from pytest_pveha.terms.finding import LEVELS
@@ -50,6 +51,7 @@ def verdict_schema() -> dict[str, Any]:
                 "requirements": {"type": "array", "items": _requirement()},
                 "coverage": _coverage(),
                 "left": _object({"compared": {"type": "boolean"}, "differences": _TEXTS, "surroundings": _TEXTS}),
+                "levels": {"type": "array", "items": _object(dict.fromkeys(("code", "level", "reason"), _TEXT))},
                 "time": _time(),
                 "campaign": _campaign(),
                 "approval": {
@@ -58,6 +60,7 @@ def verdict_schema() -> dict[str, Any]:
                 },
             },
             closed=False,
+            optional=("levels",),
         ),
     }
 
@@ -134,7 +137,7 @@ def _test() -> dict[str, Any]:
                         "censored": {"type": "boolean"},
                         "op": _TEXT,
                         "objective": _MAYBE_NUMBER,
-                        "verdict": {"enum": ["accepted", "rejected", "inconclusive", "not proven"]},
+                        "verdict": {"enum": list(get_args(Comparison))},
                     }
                 ),
             },

@@ -22,6 +22,7 @@ from pytest_pveha.record.journal import Line
 from pytest_pveha.record.rules import UNNUMBERED
 from pytest_pveha.terms import verdicts
 from pytest_pveha.terms.finding import Code, Finding, define, in_words
+from pytest_pveha.terms.levels import Levels
 from pytest_pveha.terms.verdicts import END, GATE, RUN, UNCOUNTED
 
 SCHEMA: Final = 1
@@ -45,11 +46,8 @@ UNCHECKED: Final = _unproven(
     "site-not-checked", "faults were planned before anybody had checked that the site was healthy", "Run again"
 )
 NOT_RUN: Final = _unproven("did-not-run", "did not run: {why}", "Run again")
-NOT_READY_AT_END: Final = define(
-    "not-ready-afterwards",
-    "this held before the first fault, and not at the end of the run",
-    "Run the readiness checks, and fix what they find",
-)
+
+_AS_READY: Final = "The site is as ready as before when the run ends"
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,6 +107,12 @@ class Verdict:
     """The requirements of the site's owner, each with this run's verdict."""
     coverage: Coverage = field(default_factory=Coverage)
     """The coverage map after this run."""
+    levels: Levels = field(default_factory=Levels)
+
+    @property
+    def warnings(self) -> list[Finding]:
+        """The warnings of all tests."""
+        return [finding for test in self.tests for finding in test.findings if not finding.counts]
 
     @property
     def not_proven(self) -> tuple[tuple[str, str], ...]:
@@ -132,6 +136,7 @@ class Verdict:
             "requirements": [requirement.to_json() for requirement in self.requirements],
             "coverage": self.coverage.to_json(),
             "left": self.left.to_json(),
+            "levels": self.levels.to_json(),
             "time": None if self.spent is None else self.spent.to_json(),
             "campaign": self.campaign,
             "approval": None if self.approval is None else self.approval.to_json(),
@@ -160,8 +165,9 @@ def judge(lines: Sequence[Line]) -> Verdict:
     """Judge the journal's lines. Never raises, whatever they contain."""
     facts = gather(lines)
     opened = {} if facts.open is None else facts.open.data
-    gate = _gate(facts)
-    tests = _tests(facts, gate)
+    levels = Levels.from_json(opened.get("levels"))
+    gate = _gate(facts, levels)
+    tests = _tests(facts, gate, levels)
     overall = _overall(facts, tests)
     counted = [test.verdict for test in tests if test.verdict not in UNCOUNTED]
     worst = verdicts.worst([*counted, *(finding.verdict for finding in overall)], "not proven")
@@ -198,6 +204,7 @@ def judge(lines: Sequence[Line]) -> Verdict:
         campaign=_campaign(opened.get("campaign")),
         requirements=answers(tests, facts),
         coverage=coverage(tests, facts),
+        levels=levels,
     )
 
 
@@ -263,14 +270,14 @@ def _overall(facts: Facts, tests: Sequence[TestVerdict]) -> list[Finding]:
     return findings + [one for fault in facts.faults if fault.test is None for one in fault_findings.of_heal(fault)]
 
 
-def _gate(facts: Facts) -> TestVerdict | None:
+def _gate(facts: Facts, levels: Levels) -> TestVerdict | None:
     """Judge the readiness checks before the first fault; None if the run needed none."""
     title, checks = "The site is healthy before anything is broken", facts.gates
     if not checks:
         return TestVerdict.of(GATE, title, [UNCHECKED()]) if facts.faults else None
     asked = [check for check in checks if check.get("answer") != NOT_THERE] or checks
     rest = f"; {len(checks) - len(asked)} are about parts that it does not have" if len(asked) < len(checks) else ""
-    findings = [finding for check in asked for finding in recorded.of_check(check)]
+    findings = levels.of(finding for check in asked for finding in recorded.of_check(check))
     gate = TestVerdict.of(GATE, title, findings, f"all {len(asked)} readiness checks found the site ready{rest}")
     if gate.verdict == "accepted":
         return gate
@@ -279,11 +286,15 @@ def _gate(facts: Facts) -> TestVerdict | None:
     return replace(gate, reason=f"{start}: {in_words(causes, len(causes))}")
 
 
-def _tests(facts: Facts, gate: TestVerdict | None) -> list[TestVerdict]:
+def _tests(facts: Facts, gate: TestVerdict | None, levels: Levels) -> list[TestVerdict]:
     """Return the verdicts on the gate, on tests that ran or didn't, and on those that are out of scope or waived."""
     opened = {} if facts.open is None else facts.open.data
     version = integer(opened.get("rules")) or UNNUMBERED
-    result = [*([gate] if gate else []), *(judged(test, version) for test in facts.tests.values()), *_end(facts)]
+    result = [
+        *([gate] if gate else []),
+        *(judged(test, version, levels) for test in facts.tests.values()),
+        *_end(facts, levels),
+    ]
     known = set(facts.tests)
     closed = {} if facts.close is None else facts.close.data
     not_run = NOT_RUN(why=_why_not_run(facts, gate))
@@ -300,15 +311,13 @@ def _tests(facts: Facts, gate: TestVerdict | None) -> list[TestVerdict]:
     return result
 
 
-def _end(facts: Facts) -> list[TestVerdict]:
+def _end(facts: Facts, levels: Levels) -> list[TestVerdict]:
     """Return the verdict on the readiness checks at the end of the run, unless they all passed."""
     ready = mapping(mapping(facts.left).get("ready"))
     if not ready or ready.get("answer") == "yes":
         return []
-    finding = NOT_READY_AT_END("", text(ready.get("saw")))
-    if ready.get("answer") != "no":
-        finding = replace(finding, level="unknown", verdict="inconclusive")
-    return [TestVerdict.of(END, "The site is as ready as before when the run ends", [finding])]
+    findings = levels.of(recorded.of_check({"id": "ready", "title": _AS_READY, **ready}))
+    return [TestVerdict.of(END, _AS_READY, findings, f"with a warning: {in_words(findings)}")]
 
 
 def _why_not_run(facts: Facts, gate: TestVerdict | None) -> str:

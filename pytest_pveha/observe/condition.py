@@ -48,7 +48,7 @@ def expectation(name: str, headline: str, remedy: str) -> Callable[[Callable[P, 
     Headline and remedy may name ``{within:duration}`` and the function's arguments. Nodes and guests are written by
     name and id. The first argument that the headline names is the finding's subject, if it is one of them.
     """
-    code = define(name, headline, remedy)
+    code = define(name, headline, remedy, ends_test=True)
     named = [key for text in (headline, remedy) for _, key, _, _ in Formatter().parse(text) if key]
 
     def decorate(make: Callable[P, Condition]) -> Callable[P, Condition]:

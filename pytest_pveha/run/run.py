@@ -192,6 +192,7 @@ class Run:
                 "unprovable": plan.unprovable,
                 "not_asked": plan.not_asked,
                 "objectives": as_json(self.declared),
+                "levels": self.declared.levels.to_json(),
                 "approval": approval,
                 "campaign": plan.draw,
             }
@@ -303,7 +304,8 @@ class Run:
         self.guard.takes = takes
         first = self._as_before is None
         answered = [result for result in self.gate() if result.answer.verdict != "not_there"]
-        if shut := [finding for result in answered for finding in result.findings if finding.counts]:
+        found = self.declared.levels.of(finding for result in answered for finding in result.findings)
+        if shut := [finding for finding in found if finding.counts]:
             raise carrying(PreflightRefused(f"the site isn't ready for faults: {in_words(shut, len(shut))}"), *shut)
         if first:
             self._look_again()

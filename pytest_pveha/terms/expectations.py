@@ -13,6 +13,7 @@ NOT_MET: Final = define(
     "not-met",
     "we waited {within:duration} for this in vain: {condition}",
     "Read in the test's time line what happened instead, and in the nodes' journals why",
+    ends_test=True,
 )
 
 

@@ -121,6 +121,13 @@ class Code:
     level: Level = "fail"
     verdict: str = ""
     """The verdict that it gives a test, if that isn't the usual one of its level."""
+    ends_test: bool = False
+    """Whether it ends a test early, so that the rest of the test proves nothing."""
+
+    @property
+    def adjustable(self) -> bool:
+        """Whether a site may raise or lower its level."""
+        return self.level in ("fail", "warning") and not self.verdict and not self.ends_test
 
     def __call__(self, subject: str = "", details: str = "", /, **fields: Any) -> Finding:
         return self.shown_as({}, subject, details, fields)
@@ -142,9 +149,11 @@ CODES: Final[list[Code]] = []
 """The codes of all modules that are imported."""
 
 
-def define(name: str, headline: str, remedy: str, level: Level = "fail", *, verdict: str = "") -> Code:
+def define(
+    name: str, headline: str, remedy: str, level: Level = "fail", *, verdict: str = "", ends_test: bool = False
+) -> Code:
     """Return a new code, and list it in ``CODES``."""
-    CODES.append(Code(name, headline, remedy, level, verdict))
+    CODES.append(Code(name, headline, remedy, level, verdict, ends_test))
     return CODES[-1]
 
 
