@@ -94,7 +94,7 @@ def _missed(claim: ClaimVerdict, code: Code, named: str, params: Mapping[str, An
         headline = f"we can't tell whether the {named} meets its objective"
         statement = f"it is {figures.statement({**row, 'value': None})}"
         return code.unknown(headline, claim.subject, f"{statement} ({details})" if details else statement, **fields)
-    shown = {"value": figures.bounded(row), "objective": figures.objective(row)}
+    shown = {"value": figures.figure(row), "objective": figures.objective(row)}
     if "{subject}" not in code.headline and "{value}" not in code.headline:
         meaning = code.headline and f": {code.headline}"
         code = replace(code, headline=literal(f"{named} is {figures.statement(row)}") + meaning)

@@ -20,7 +20,7 @@ from pytest_pveha.overview.due import Due, Proven, State, due
 from pytest_pveha.report import badges, coverage
 from pytest_pveha.report.compared import since
 from pytest_pveha.report.files import environment_of
-from pytest_pveha.report.summary import summarise
+from pytest_pveha.report.summary import key_figures
 
 MOST_RUNS: Final = 6
 """How many destructive runs the trend has."""
@@ -192,7 +192,7 @@ class _Folder:
         return State(software_of(opened), mapping(site.get("configuration")), mapping(site.get("settings")))
 
     def in_short(self) -> RunSummary:
-        figures = summarise(self.verdict, {}).headlines
+        figures = key_figures(self.verdict)
         compared = since(environment_of(self.path, ()).get("comparison"))
         worse = f"{compared.sentence}. {compared.changes}." if compared and compared.state == "worse" else ""
         recovery = {row.name: row.value for row in figures if row.value is not None and not row.counts}

@@ -356,10 +356,14 @@ def _headlines(
         )
 
 
+def key_figures(verdict: Mapping[str, Any]) -> list[KeyFigure]:
+    """Return a run's headline figures. Its verdict.json may be of any version."""
+    return list(_headlines(verdict, [test for test in verdict["tests"] if test["verdict"] not in UNCOUNTED], {}))
+
+
 def figures(verdict: Mapping[str, Any]) -> dict[str, float]:
-    """Return a run's headline figures by their names. The verdict may be of any version."""
-    tests = [test for test in verdict["tests"] if test["verdict"] not in UNCOUNTED]
-    return {figure.name: figure.value for figure in _headlines(verdict, tests, {}) if figure.value is not None}
+    """Return the values of those figures by their names."""
+    return {figure.name: figure.value for figure in key_figures(verdict) if figure.value is not None}
 
 
 def _with_past(figure: KeyFigure, comparison: Mapping[str, Any]) -> KeyFigure:

@@ -11,7 +11,7 @@ WHOLE_QUORUM: Final = "quorum-whole"
 
 NOT_MET: Final = define(
     "not-met",
-    "we waited {within:duration} for this in vain: {condition}",
+    "“{condition}” did not come true within {within:duration}",
     "Read in the test's time line what happened instead, and in the nodes' journals why",
     ends_test=True,
 )
@@ -26,5 +26,5 @@ def not_met(code: Code, condition: str, within: float | None, saw: str, /, **fie
 
 def not_seen(code: Code, condition: str, within: float | None, saw: str) -> Finding:
     """Return the finding that nothing usable was seen at the end of the wait."""
-    headline = f"we can't tell whether this came true: {condition}"
+    headline = f"we can't tell whether “{condition}” came true"
     return code.unknown(headline, "", saw, condition=condition, within=within)

@@ -84,7 +84,7 @@ def objective(claim: Mapping[str, Any], *, exact: bool = False) -> str:
     return f"{OPERATORS[direction(claim)]}{text}"
 
 
-def bounded(claim: Mapping[str, Any], *, exact: bool = False) -> str:
+def _bounded(claim: Mapping[str, Any], *, exact: bool = False) -> str:
     """Return the value with its error bounds: ``2 min 17 s (± 1.1 s)``."""
     bounds = _error(claim["value"], claim["low"], claim["high"], claim["unit"], exact=exact)
     return f"{figure(claim, exact=exact)}{f' ({bounds})' if bounds else ''}"
@@ -93,4 +93,4 @@ def bounded(claim: Mapping[str, Any], *, exact: bool = False) -> str:
 def statement(claim: Mapping[str, Any], *, exact: bool = False) -> str:
     """Return value, error bounds and objective: ``2 min 17 s (± 1.1 s), objective at most 4 min``."""
     limit = "none allowed" if claim.get("op") == "none" else f"objective {objective(claim, exact=exact)}"
-    return f"{bounded(claim, exact=exact)}, {limit}"
+    return f"{_bounded(claim, exact=exact)}, {limit}"

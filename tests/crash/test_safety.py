@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -12,6 +11,7 @@ from typing import Any
 
 import pytest
 import whole_run
+from found import codes
 from ruamel.yaml import YAML
 from whole_run import ROOT, Outcome, Place
 
@@ -99,8 +99,8 @@ def test_a_dead_man_that_acts_after_the_heal_harms_nothing(here: Place) -> None:
     What its node did meanwhile is another question, and not known.
     """
     run = played(here, here.inventory(), "act_too_late")
-    unread = r"runs on two nodes could not be measured: the processes of pve\d were not read for \d+ s"
-    assert re.fullmatch(unread, reason(run, "act_too_late")), run.output
+    (test,) = (test for test in run.verdict["tests"] if "act_too_late" in test["id"])
+    assert (test["verdict"], codes(test)) == ("inconclusive", ["runs_on_two_nodes"]), run.output
     (healed,) = [line.mono for line in run.journal if line.kind == "fault.healed"]
     (armed,) = [line for line in run.journal if line.kind == "fault.arm"]
     due = armed.mono + round(armed.data["seconds"] * SECOND)

@@ -33,6 +33,6 @@ def test_a_measure_of_ones_own_is_judged_and_told(bench: Bench) -> None:
     assert (missed["verdict"], met["verdict"]) == ("rejected", "accepted"), done.text
     (claim,) = missed["claims"]
     assert (claim["measure"], claim["value"], claim["unit"]) == ("long_waits", 1, "count")
-    assert "long_waits of cluster is 1, objective none: nobody may wait so long" in missed["reason"]
+    assert missed["reason"] == "waits that may take long is 1, none allowed: nobody may wait so long"
     assert "rejected: waits that may take long 1, none allowed" in done.out
     assert "waits that may take long" in (done.folder / "report.html").read_text(encoding="utf-8")

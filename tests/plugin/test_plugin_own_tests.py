@@ -62,7 +62,7 @@ def test_the_pages_example_is_accepted(played: Result) -> None:
 @pytest.mark.parametrize(
     ("name", "verdict", "reason"),
     [
-        ("test_wrong", "rejected", r"seconds until a reboot found harm: it is 0, not 60"),
+        ("test_wrong", "rejected", r"seconds until a reboot.*: it is 0, not 60"),
         ("test_failed", "inconclusive", r"node pve1: `stat -Lc %U /nonesuch` ended with status 1: .*No such file"),
         ("test_unplayed", "inconclusive", r"node pve1 is simulated, and this command is not played there: ss: "),
         ("test_plain", "not proven", r"it makes no claim"),

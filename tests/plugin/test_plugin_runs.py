@@ -231,7 +231,7 @@ def test_rejected_is_1(mixed: tuple[Bench, Result]) -> None:
     ("test", "verdict", "reason"),
     [
         ("test_claims_nothing", "not proven", "no claim"),
-        ("test_expects_in_vain", "rejected", "not within 5 s"),
+        ("test_expects_in_vain", "rejected", "pve1 is still a member"),
         ("test_skips", "not proven", "no reason at all"),
         ("test_asserts", "rejected", "there must be four"),
         ("test_has_a_bug", "inconclusive", "no such key"),
@@ -364,7 +364,7 @@ def test_tracebacks_are_for_bugs_alone(mixed: tuple[Bench, Result]) -> None:
     """A bug of a test keeps its traceback; what we say ourselves is one line, an assertion shows its values."""
     _, result = mixed
     assert '>       {}["no such key"]' in result.out
-    assert "rejected: the cluster notices" in result.out
+    assert f"rejected: {result.test('test_expects_in_vain')['reason']}" in result.out
     assert "3 == 4" in result.out
     assert "run.expect(" not in result.out
     assert "pytest_pveha/" not in result.out.replace("-p pytest_pveha", "")

@@ -335,6 +335,6 @@ def test_what_nobody_watched_did_not_stay_still() -> None:
 def test_the_worst_moment_counts_for_the_rpo(lag: str, verdict: str) -> None:
     """It comes from the schedule, however fresh the replica was."""
     found = judge_worst_lost_span(facts(seen("replica_lag/vm:1", lag, 1, 2)), "vm:1", {})
-    assert compare(found, "at_most", 120)[0] == verdict
+    assert compare(found, "at_most", 120) == verdict
     with pytest.raises(Inconclusive):
         judge_worst_lost_span(facts(seen("replica_lag/vm:1", "nan", 1, 2)), "vm:1", {})

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
+from found import codes
 from journal_builder import TEST, Entry, accepted_run, chained, changed, without
 
 from pytest_pveha.judge.timeline import timelines
@@ -76,7 +77,8 @@ def test_only_tests_about_a_topic_judge_it() -> None:
     (place,) = (number for number, line in enumerate(run) if line.kind == "event" and line.test == OTHER)
     tests = verdicts([*run[: place + 1], Entry("claim", claim, OTHER), *run[place + 1 :]])
     assert (tests[TEST]["verdict"], tests[OTHER]["verdict"]) == ("accepted", "rejected")
-    assert tests[OTHER]["reason"] == "guests are home: not within 60 s; last seen: vm:101 on pve2"
+    assert codes(tests[OTHER]) == ["not-met"]
+    assert tests[OTHER]["findings"][0]["fields"] == {"condition": "guests are home", "within": 60}
 
 
 def test_a_topic_without_expectations_is_not_met() -> None:

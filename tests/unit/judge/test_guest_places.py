@@ -168,7 +168,7 @@ def test_a_policy_that_moves_nobody_is_named() -> None:
     claim["params"] = {**VICTIM, "policy": "conditional"}  # type: ignore[assignment]
     verdict = claims.evaluate(facts(saw("service/vm:101", "started@n1", "freeze@n1", 110, 111), LEFT), claim)
     assert verdict.verdict == "rejected"
-    assert "not met by policy conditional" in verdict.reason
+    assert verdict.findings[0].headline == "vm:101 was not migrated before n1 went down (shutdown policy: conditional)"
 
 
 @pytest.mark.parametrize(
@@ -183,7 +183,7 @@ def test_what_is_about_no_guest_keeps_no_test_open(measure: Measure, why: str) -
     """It is listed with its reason, and not taken for a claim about the cluster that nobody could measure."""
     claim = {"measure": measure.measure, "subject": measure.subject, "params": measure.params, "unit": measure.unit}
     verdict = claims.evaluate(facts(*placed("n2", 120, 121)), {**claim, "op": "at_most", "objective": 600})
-    assert (verdict.verdict, verdict.reason) == ("not proven", why)
+    assert (verdict.verdict, verdict.findings[0].fields["why"]) == ("not proven", why)
 
 
 def test_partners_on_two_nodes_are_parted() -> None:

@@ -63,7 +63,7 @@ def test_an_interval_meets_misses_or_straddles(
     measured: Measured, op: str, objective: float | None, verdict: str
 ) -> None:
     """The whole interval must meet the objective, or miss it; else nobody can tell."""
-    assert compare(measured, op, objective)[0] == verdict
+    assert compare(measured, op, objective) == verdict
 
 
 @given(low=st.integers(-(10**15), 10**15), width=st.integers(0, 10**15))
@@ -306,7 +306,7 @@ def test_who_was_not_seen_since_the_fault_was_not_there_all_the_time(rest: list[
     gone = [samples("tcp:vm:101:2", GOOD, -30, 0), samples("tcp:vm:101:2", BAD, 0.1, 400)]
     test = sampled(*blind, *gone)
     test.claimed_until = ns(400)
-    assert compare(judge_downtime(test, "vm:101", {}), "at_most", 300)[0] == "rejected"
+    assert compare(judge_downtime(test, "vm:101", {}), "at_most", 300) == "rejected"
 
 
 def test_an_outage_that_was_seen_counts_whoever_was_blind_later() -> None:
@@ -314,8 +314,8 @@ def test_an_outage_that_was_seen_counts_whoever_was_blind_later() -> None:
     plan = [(GOOD, -30, 0), (BAD, 0.1, 400), (GOOD, 400.1, 420), ("unknown", 420.1, 900)]
     test = sampled(*(samples("tcp:vm:101", *each) for each in plan))
     test.claimed_until = ns(900)
-    assert compare(judge_downtime(test, "vm:101", {}), "at_most", 300)[0] == "rejected"
-    assert compare(judge_downtime(test, "vm:101", {}), "at_most", 500)[0] == "inconclusive"
+    assert compare(judge_downtime(test, "vm:101", {}), "at_most", 300) == "rejected"
+    assert compare(judge_downtime(test, "vm:101", {}), "at_most", 500) == "inconclusive"
 
 
 def test_an_outage_of_a_guest_that_rebooted_itself_tells_nothing() -> None:

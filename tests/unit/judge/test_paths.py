@@ -63,10 +63,10 @@ def test_a_whole_site_is_measured() -> None:
 def test_one_bad_path_decides(odd: dict[str, Any], broken: str, strangers: str, time: str) -> None:
     """Each claim goes by the worst path, and says which it is."""
     test = facts(line("n3", "n2", **odd))
-    assert compare(paths.judge_broken_paths(test, "", ALL), "none", None)[0] == broken
-    assert compare(paths.judge_wrong_machines(test, "", ALL), "none", None)[0] == strangers
+    assert compare(paths.judge_broken_paths(test, "", ALL), "none", None) == broken
+    assert compare(paths.judge_wrong_machines(test, "", ALL), "none", None) == strangers
     found = paths.judge_fence_path_time(test, "", ALL)
-    assert compare(found, "at_most", 10)[0] == time
+    assert compare(found, "at_most", 10) == time
     if time != "accepted":
         assert found.about.startswith("n3 → n2")
 
@@ -82,7 +82,7 @@ def test_a_path_that_was_not_asked_is_never_a_pass(asked: set[tuple[str, str]]) 
         (paths.judge_fence_path_time, "at_most"),
     ):
         try:
-            verdict = compare(measure(test, "", ALL), op, 10)[0]
+            verdict = compare(measure(test, "", ALL), op, 10)
         except Inconclusive:
             verdict = "inconclusive"
         assert verdict == ("accepted" if accepted else "inconclusive")

@@ -12,12 +12,13 @@ import pytest
 from journal_builder import TEST, accepted_run, chained
 
 from pytest_pveha.judge.records import Facts, FaultRecord, FencePathRecord, TestFacts
-from pytest_pveha.judge.requirements import COVERED, REQUIREMENTS, Answered, Requirement, answers, is_named
+from pytest_pveha.judge.requirements import REQUIREMENTS, Answered, Requirement, answers, is_named
 from pytest_pveha.judge.rules import SINCE
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.record.journal import Line
 from pytest_pveha.record.rules import RULES
-from pytest_pveha.terms.verdicts import WORST_FIRST
+from pytest_pveha.terms import left_out
+from pytest_pveha.terms.finding import Code
 
 SUITES = File(__file__).parents[3] / "suites"
 
@@ -60,7 +61,7 @@ BOTH = Requirement("x", "Does x hold?", ("a/test_x.py::test_one", "a/test_x.py::
 
 def asked(one: Requirement, *tests: Had, facts: Facts | None = None) -> Answered:
     """The answer to that one question."""
-    (answer,) = answers(tests, facts or Facts(), WORST_FIRST, (one,))
+    (answer,) = answers(tests, facts or Facts(), (one,))
     return answer
 
 
@@ -188,10 +189,10 @@ def test_another_test_can_show_the_same_of_a_node(verdict: str, answer: str) -> 
     assert asked(EACH_NODE, *tests, facts=facts).verdict == "not proven"
 
 
-@pytest.mark.parametrize(("reason", "answer"), [(COVERED, "accepted"), ("left out by -k", "not proven")])
-def test_what_the_scope_covering_does_not_need_is_not_missed(reason: str, answer: str) -> None:
+@pytest.mark.parametrize(("reason", "answer"), [(left_out.COVERED, "accepted"), (left_out.DESELECTED, "not proven")])
+def test_what_the_scope_covering_does_not_need_is_not_missed(reason: Code, answer: str) -> None:
     """Any other test that was left out is."""
-    opened = Line(1, 0, "", 0, "", "run.open", None, {"not_asked": [{"id": f"{ONE}[other-4]", "reason": reason}]})
+    opened = Line(1, 0, "", 0, "", "run.open", None, {"not_asked": [left_out.row(f"{ONE}[other-4]", "", reason())]})
     assert asked(WHOLE, Had(f"{ONE}[other-1]", "accepted"), facts=Facts(open=opened)).verdict == answer
 
 

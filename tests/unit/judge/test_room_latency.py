@@ -51,16 +51,16 @@ def test_one_late_echo_leaves_the_bound_open_and_many_do_not() -> None:
     """One of 400 above the objective is across it; a dozen are beyond it."""
     once = room_latency.judge_round_trip(facts(line("n1", "n3", times=[*EVEN[:399], 9.0])), "", ALL)
     assert (once.value, once.high) == (1.06, 9.0)
-    assert compare(once, "at_most", 5)[0] == "inconclusive"
+    assert compare(once, "at_most", 5) == "inconclusive"
     often = room_latency.judge_round_trip(facts(line("n1", "n3", times=[*EVEN[:388], *[9.0] * 12])), "", ALL)
-    assert compare(often, "at_most", 5)[0] == "rejected"
+    assert compare(often, "at_most", 5) == "rejected"
 
 
 def test_too_few_have_no_upper_bound() -> None:
     """With less than 368 values nothing bounds the 99th of a hundred from above."""
     found = room_latency.judge_round_trip(facts(line("n1", "n3", sent=367, times=EVEN[:367])), "", ALL)
     assert found.high is None
-    assert compare(found, "at_most", 5)[0] == "inconclusive"
+    assert compare(found, "at_most", 5) == "inconclusive"
     assert room_latency.judge_round_trip(facts(line("n1", "n3", sent=368, times=EVEN[:368])), "", ALL).high is not None
 
 
@@ -69,7 +69,7 @@ def test_lost_echoes_are_counted() -> None:
     found = room_latency.judge_packet_loss(facts(line("n1", "n3", times=EVEN[:398])), "", ALL)
     assert (found.low, found.high) == (0.5, 0.5)
     assert found.about == "n1 → n3 (10.0.0.9), 2 of 400; the worst of 2 ways"
-    assert compare(found, "at_most", 0)[0] == "rejected"
+    assert compare(found, "at_most", 0) == "rejected"
 
 
 @pytest.mark.parametrize(

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from found import codes, subjects
 from journal_builder import (
     HOME,
     TEST,
@@ -286,7 +287,7 @@ def test_failed_tasks_are_named_after_the_reason() -> None:
     failed = "qmstart 101 on pve2: storage 'vault' is not online"
     run = changed(accepted_run(), "tasks", failed=[failed])
     assert judged(run) == judged(accepted_run())
-    assert judged(changed(run, "audit", answer="no"))["reason"].endswith(f" (failed meanwhile: {failed})")
+    assert failed in judged(changed(run, "audit", answer="no"))["findings"][0]["details"]
 
 
 @pytest.mark.parametrize(("answer", "verdict"), [("no", "rejected"), ("cant_tell", "inconclusive"), ("yes", None)])
@@ -346,10 +347,7 @@ def test_every_outage_is_judged_against_the_rto(seconds: float, verdict: str) ->
     test = away(seconds)
     assert test["verdict"] == verdict, test["reason"]
     if verdict == "rejected":
-        assert (
-            f"late recoveries of vm:101 is 1, objective none: it did not answer for at least {seconds} s"
-            in (test["reason"])
-        )
+        assert subjects(test, "late_recoveries") == ["vm:101"]
 
 
 def test_a_guest_that_people_stopped_may_be_away() -> None:
@@ -406,9 +404,9 @@ def beside(*more: Entry, tasks: Iterable[list[str | int]] = (), **fault: Any) ->
 def test_a_guest_without_ha_runs_on_one_node_too() -> None:
     """Except while a task migrates it."""
     twice = [*runs("vm:107", "pve2", -20), *runs("vm:107", "pve1", 420, 480)]
-    assert "runs on two nodes of vm:107 is 1" in beside(*twice)["reason"]
-    assert "runs on two nodes of vm:107 is 1" in beside(*twice, tasks=[task("qmigrate", "107", 300, 310)])["reason"]
-    assert "bystanders" not in beside(*twice)["reason"]  # the end of the second process is no news
+    assert subjects(beside(*twice), "runs_on_two_nodes") == ["vm:107"]
+    assert "runs_on_two_nodes" in codes(beside(*twice, tasks=[task("qmigrate", "107", 300, 310)]))
+    assert set(codes(beside(*twice))) == {"runs_on_two_nodes"}  # the end of the second process is no news
     assert beside(*twice, tasks=[task("qmigrate", "107", 415, 485)])["verdict"] == "accepted"
 
 
@@ -537,8 +535,9 @@ def test_the_half_that_wins_a_split_is_a_bystander() -> None:
     """The plan can only guess which half loses; the reset shows it."""
     reset, silent = seen("boots/pve1", "a", "b", 0, 60), probed("tcp", "vm:103", (200, 220))
     about = {"about": {"of": ["pve1", "pve2"], "down": ["pve1", "pve2"]}}
-    assert "bystanders of vm:103" not in beside(reset, *silent, **about)["reason"]
-    assert "bystanders of vm:103" in beside(reset, *silent, **about, params={"node": "pve1", "halves": True})["reason"]
+    assert "vm:103" not in subjects(beside(reset, *silent, **about), "harm_to_bystanders")
+    split = beside(reset, *silent, **about, params={"node": "pve1", "halves": True})
+    assert "vm:103" in subjects(split, "harm_to_bystanders")
 
 
 def test_guests_of_a_node_that_was_reset_are_no_bystanders() -> None:
@@ -632,10 +631,8 @@ def test_a_qemu_that_only_the_journal_tells_of_is_a_second_process() -> None:
 def test_a_double_run_is_named_before_what_follows_from_it() -> None:
     """A reason shows three findings at most."""
     harm = Entry("audit", {"audit": "bad_news", "answer": "no", "saw": "pve1: a disk failed"}, TEST)
-    reason = beside(harm, *runs("vm:103", "pve2", -20), *runs("vm:103", "pve1", 300, 400))["reason"]
-    assert reason.startswith("runs on two nodes of vm:103")
-    assert "pve1: a disk failed" in reason
-    assert "harm found by audits" not in reason
+    test = beside(harm, *runs("vm:103", "pve2", -20), *runs("vm:103", "pve1", 300, 400))
+    assert codes(test) == ["runs_on_two_nodes", "bad_news"]
 
 
 @pytest.mark.parametrize(("seconds", "excused"), [(60, True), (400, False)])

@@ -17,6 +17,7 @@ from pytest_pveha.judge.measured import Measured, compare
 from pytest_pveha.judge.measures import durations, process_overlaps, quorum, resets, takeovers
 from pytest_pveha.judge.phases import phases
 from pytest_pveha.judge.records import TestFacts, gather
+from pytest_pveha.judge.registry import MEASURES
 
 NODES = {"nodes": ["pve1", "pve2"]}
 SIDES = {"one": ["pve1"], "other": ["pve2"]}
@@ -143,7 +144,7 @@ def test_the_margin_lies_between_the_oldest_and_the_newest_renewal(at: float, si
 def test_a_margin_across_its_objective_is_inconclusive(at: float, verdict: str) -> None:
     """Twenty seconds are to be left: surely, perhaps, or surely not."""
     test = facts(*asked("pve1", "pve2"), *died(at, at + 60))
-    assert compare(takeovers.judge_fence_margin(test, "cluster", {"nodes": ["pve1"]}), "at_least", 20)[0] == verdict
+    assert compare(takeovers.judge_fence_margin(test, "cluster", {"nodes": ["pve1"]}), "at_least", 20) == verdict
 
 
 def warned(at: float, pid: str = "900", word: str = "starving") -> Entry:
@@ -167,7 +168,7 @@ def test_the_time_without_a_feed_counts_from_fifty_seconds_before_the_warning() 
 @pytest.mark.parametrize(("at", "verdict"), [(40, "rejected"), (66, "inconclusive")])
 def test_a_death_without_a_warning_came_too_early_or_nobody_knows(at: float, verdict: str) -> None:
     """Less than 60 s after a feed ten seconds before the cut is too early; later it cannot be told."""
-    assert compare(starved(at=at), "at_least", 60)[0] == verdict
+    assert compare(starved(at=at), "at_least", 60) == verdict
 
 
 def test_a_warning_before_the_cut_is_another_matter() -> None:
@@ -357,8 +358,8 @@ def test_whom_ceph_chose_is_not_guessed(told: list[Entry], mons: list[str], why:
 @pytest.mark.parametrize(
     ("op", "objective", "cause"),
     [
-        ("at_least", 2, "nodes kept quorum that were to lose it"),
-        ("none", None, "nodes lost quorum that were to keep it"),
+        ("at_least", 2, MEASURES["quorum_losses"].below.format(value=1, objective="at least 2")),
+        ("none", None, MEASURES["quorum_losses"].above.format(value=1)),
     ],
 )
 def test_a_missed_claim_says_on_which_side_it_missed(op: str, objective: int | None, cause: str) -> None:
@@ -367,7 +368,7 @@ def test_a_missed_claim_says_on_which_side_it_missed(op: str, objective: int | N
     claim = {"measure": "quorum_losses", "subject": "cluster", "op": op, "objective": objective, "params": NODES}
     verdict = claims.evaluate(test, claim)
     assert verdict.verdict == "rejected"
-    assert verdict.reason.endswith(f": {cause}")
+    assert verdict.findings[0].headline == cause
 
 
 def test_recovery_from_a_cut_counts_from_the_cut() -> None:

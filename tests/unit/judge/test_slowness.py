@@ -47,7 +47,7 @@ def test_a_slow_guest_is_slower_with_bounds() -> None:
     found = measured(took(BEFORE, {2: 90, 3: 10}), took(AFTER, {600: 55, 610: 5}))
     assert found.value is not None
     assert 6 <= found.low <= found.value <= (found.high or 0) < 6.3
-    assert compare(found, "at_most", 1.5)[0] == "rejected"
+    assert compare(found, "at_most", 1.5) == "rejected"
     assert found.about == "half of the answers within 0.2 ms before, 60.5 ms after"
 
 
@@ -55,14 +55,14 @@ def test_what_nobody_notices_is_no_slowdown() -> None:
     """Ten times as long is nothing where it is below 10 ms; a third of 120 ms more is within the objective."""
     assert measured(took(BEFORE, {2: 60}), took(AFTER, {20: 60})).high == 1
     found = measured(took(BEFORE, {1200: 100}), took(AFTER, {1600: 100}))
-    assert compare(found, "at_most", 1.5)[0] == "accepted"
+    assert compare(found, "at_most", 1.5) == "accepted"
 
 
 def test_an_error_bar_across_the_objective_is_inconclusive() -> None:
     """Where about half of the answers are slow, it cannot be told."""
     found = measured(took(BEFORE, {2: 100}), took(AFTER, {2: 52, 600: 48}))
     assert found.low == 1
-    assert compare(found, "at_most", 1.5)[0] == "inconclusive"
+    assert compare(found, "at_most", 1.5) == "inconclusive"
 
 
 @pytest.mark.parametrize(
@@ -107,8 +107,8 @@ def test_a_probe_that_may_be_worse_keeps_the_bounds_open() -> None:
     watch = Entry("watch", {"probe": second, "subject": SID, "what": "tcp", "period_ms": 1000}, TEST)
     sure = [took(BEFORE, {200: 60}), took(AFTER, {240: 60})]
     open_ = [took(BEFORE, {200: 60}, second), took(AFTER, {200: 32, 900: 28}, second)]
-    assert compare(measured(*sure), "at_most", 1.5)[0] == "accepted"
-    assert compare(measured(watch, *sure, *open_), "at_most", 1.5)[0] == "inconclusive"
+    assert compare(measured(*sure), "at_most", 1.5) == "accepted"
+    assert compare(measured(watch, *sure, *open_), "at_most", 1.5) == "inconclusive"
 
 
 @pytest.mark.parametrize("took", [[[1]], [["1", 2]], [[-1, 2]], [[1, 0]], "all", [[1, 1 << 50]]])

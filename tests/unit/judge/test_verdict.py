@@ -32,6 +32,7 @@ from pytest_pveha.judge.schema import verdict_schema
 from pytest_pveha.judge.timeline import timelines
 from pytest_pveha.judge.verdict import Verdict, dump, exit_code, judge
 from pytest_pveha.record.kinds import FIELDS
+from pytest_pveha.terms.finding import Finding
 
 
 def judged(entries: list[Entry]) -> Verdict:
@@ -165,50 +166,55 @@ def test_a_dirty_site_after_a_fault_is_dirty() -> None:
 
 
 @pytest.mark.parametrize(
-    ("entries", "verdict", "word"),
+    ("entries", "verdict", "code"),
     [
-        (without(accepted_run(), "claim"), "not proven", "makes no claim"),
-        (without(accepted_run(), "test.close"), "not proven", "cut off while it ran"),
-        (without(accepted_run(), "samples"), "inconclusive", "no usable answer"),
-        (without(accepted_run(), "fault.effect"), "inconclusive", "took effect could not be told"),
-        (without(accepted_run(), "fault.plan"), "inconclusive", "has no plan in this journal"),
-        (without(accepted_run(), "fault.inject"), "invalid", "not injected"),
-        (without(accepted_run(), "fault.healed"), "dirty", "nobody saw that it was undone"),
-        (without(accepted_run(), "fault.close"), "dirty", "not healed: chassis on; run `pveha heal`"),
-        (without(accepted_run(), "audit"), "inconclusive", "nobody compared the other nodes' boot_ids"),
-        (changed(accepted_run(), "fault.effect", answer="no", saw="chassis on"), "invalid", "took no effect"),
-        (changed(accepted_run(), "fault.effect", answer="cant_tell"), "inconclusive", "could not be told"),
-        (changed(accepted_run(), "fault.effect", high=None), "inconclusive", "nobody saw when power-cut-1 took effect"),
-        (changed(accepted_run(), "fault.close", outcome="not_healed"), "dirty", "not healed"),
-        (changed(accepted_run(), "fault.close", outcome="not_injected"), "invalid", "not injected"),
-        (changed(accepted_run(), "audit", answer="no", saw="pve3 is new"), "rejected", "found harm: pve3 is new"),
-        (changed(accepted_run(), "audit", answer="cant_tell"), "inconclusive", "could not tell"),
-        (changed(accepted_run(), "expect", outcome="not_met", saw="fence"), "rejected", "not within 240 s"),
-        (changed(accepted_run(), "expect", outcome="cant_tell"), "inconclusive", "could not be told"),
+        (without(accepted_run(), "claim"), "not proven", "no-claim"),
+        (without(accepted_run(), "test.close"), "not proven", "test-cut-off"),
+        (without(accepted_run(), "samples"), "inconclusive", "recovery_time"),
+        (without(accepted_run(), "fault.effect"), "inconclusive", "effect-not-seen"),
+        (without(accepted_run(), "fault.plan"), "inconclusive", "fault-without-plan"),
+        (without(accepted_run(), "fault.inject"), "invalid", "not-injected"),
+        (without(accepted_run(), "fault.healed"), "dirty", "heal-not-seen"),
+        (without(accepted_run(), "fault.close"), "dirty", "not-healed"),
+        (without(accepted_run(), "audit"), "inconclusive", "collateral_resets"),
+        (changed(accepted_run(), "fault.effect", answer="no", saw="chassis on"), "invalid", "fault-without-effect"),
+        (changed(accepted_run(), "fault.effect", answer="cant_tell"), "inconclusive", "effect-not-seen"),
+        (changed(accepted_run(), "fault.effect", high=None), "inconclusive", "effect-not-timed"),
+        (changed(accepted_run(), "fault.close", outcome="not_healed"), "dirty", "not-healed"),
+        (changed(accepted_run(), "fault.close", outcome="not_injected"), "invalid", "not-injected"),
+        (changed(accepted_run(), "audit", answer="no", saw="pve3 is new"), "rejected", "boot_ids"),
+        (changed(accepted_run(), "audit", answer="cant_tell"), "inconclusive", "boot_ids"),
+        (changed(accepted_run(), "expect", outcome="not_met", saw="fence"), "rejected", "not-met"),
+        (changed(accepted_run(), "expect", outcome="cant_tell"), "inconclusive", "not-met"),
         (
             changed(accepted_run(), "claim", measure="lost_minds"),
             "inconclusive",
-            "this version does not know the measure",
+            "lost_minds",
         ),
-        (changed(accepted_run(), "samples", first="soon"), "inconclusive", "(samples) has invalid data"),
+        (changed(accepted_run(), "samples", first="soon"), "inconclusive", "journal-damaged"),
         (
             [*accepted_run()[:-1], Entry("seen", {"what": "x"}, TEST), accepted_run()[-1]],
             "inconclusive",
-            "lacks high, low",
+            "journal-damaged",
         ),
         (
             replaced(accepted_run(), "test.open", lambda entry: Entry("note", {"text": ""})),
             "not proven",
-            "was begun",
+            "not-begun",
         ),
     ],
 )
-def test_what_is_missing_or_wrong_decides(entries: list[Entry], verdict: str, word: str) -> None:
+def test_what_is_missing_or_wrong_decides(entries: list[Entry], verdict: str, code: str) -> None:
     """Each thing a test needs, taken away or turned round, gives its own verdict and names the cause."""
     found = judged(entries)
     assert the_test(found)[0] == verdict
-    assert word in the_test(found)[1]
+    assert code in [finding.code for finding in findings(found) if finding.verdict == verdict]
     assert found.exit_code == EXITS[verdict]
+
+
+def findings(verdict: Verdict) -> tuple[Finding, ...]:
+    """What the builder's test found."""
+    return next(test.findings for test in verdict.tests if test.id == TEST)
 
 
 def with_claim(entry: Entry) -> list[Entry]:
@@ -226,7 +232,8 @@ def test_the_whole_interval_decides(objective: float | None, verdict: str) -> No
     entries = [entry for entry in accepted_run() if entry.data.get("measure") in (None, "recovery_time")]
     found = judged(changed(entries, "claim", objective=objective))
     assert the_test(found)[0] == verdict
-    assert "recovery_time of vm:101 is 147.1 s (146.5 to 147.6)" in the_test(found)[1]
+    told = [(one.code, one.subject, one.fields["low"], one.fields["objective"]) for one in findings(found)]
+    assert told == [("recovery_time", "vm:101", 146.5, objective)] * (verdict != "accepted")
 
 
 def test_a_guest_that_never_came_back_is_censored() -> None:
@@ -240,7 +247,7 @@ def test_a_guest_that_never_came_back_is_censored() -> None:
     assert claims["recovery_time"]["verdict"] == "inconclusive"
     rejected = judged(changed(entries, "claim", objective=120))
     assert the_test(rejected)[0] == "rejected"
-    assert "more than 146.5 s (its end was not seen), objective at most 120 s" in the_test(rejected)[1]
+    assert findings(rejected)[0].fields.items() >= {"censored": True, "low": 146.5, "objective": 120}.items()
 
 
 def early(low: float, high: float) -> list[Entry]:
@@ -274,9 +281,8 @@ def test_an_answer_alone_does_not_prove_a_late_start() -> None:
     entries = [entry for entry in entries if entry.kind != "samples"]
     quick = [samples("tcp:vm:101", "good", -30, -0.1), samples("tcp:vm:101", "bad", 0, 40)]
     quick += [samples("tcp:vm:101", "good", 40.1, 500)]
-    verdict, reason = the_test(judged([*entries[:-3], *quick, *entries[-3:]]))
-    assert verdict == "rejected"
-    assert "not_before_death of vm:101" in reason
+    found, *_ = findings(judged([*entries[:-3], *quick, *entries[-3:]]))
+    assert (found.verdict, found.code, found.subject) == ("rejected", "not_before_death", "vm:101")
 
 
 def test_a_lost_packet_before_the_power_is_gone_is_no_start_elsewhere() -> None:
@@ -330,9 +336,8 @@ def test_a_node_that_was_reset_before_anything_was_broken_is_no_collateral(at: f
 def test_violations_count_named_audits_that_are_missing_as_open() -> None:
     """An audit that was claimed and never made keeps the claim inconclusive."""
     entry = claim("violations", "cluster", "none", None, "count", audits=["boot_ids", "bad_news"])
-    verdict, reason = the_test(judged(with_claim(entry)))
-    assert verdict == "inconclusive"
-    assert "violations of cluster is 0 to 1" in reason
+    (found,) = findings(judged(with_claim(entry)))
+    assert (found.verdict, found.code, found.fields["high"]) == ("inconclusive", "violations", 1)
 
 
 @pytest.mark.parametrize(
@@ -353,8 +358,9 @@ def test_an_audit_that_found_harm_is_not_counted_again() -> None:
     """The claim about it is still rejected."""
     entry = claim("violations", "cluster", "none", None, "count")
     verdict = judged(changed(with_claim(entry), "audit", answer="no", saw="a disk failed"))
-    word, reason = the_test(verdict)
-    assert (word, "a disk failed" in reason, "violations" in reason) == ("rejected", True, False)
+    assert [(one.verdict, one.code, one.details) for one in findings(verdict)] == [
+        ("rejected", "boot_ids", "a disk failed")
+    ]
     assert [one.verdict for one in verdict.tests[-1].claims if one.measure == "violations"] == ["rejected"]
 
 
@@ -404,8 +410,9 @@ def test_a_blocking_gate_is_rejected_and_names_why_nothing_ran() -> None:
     assert verdict.gate == "rejected"
     assert verdict.exit_code == 1
     assert the_test(verdict)[0] == "not proven"
-    assert "the gate refused it" in the_test(verdict)[1]
-    assert "2 of 3 (wait)" in the_test(verdict)[1]
+    assert [finding.code for finding in findings(verdict)] == ["did-not-run"]
+    assert "2 of 3" in the_test(verdict)[1]
+    assert [finding.remedy for finding in verdict.tests[0].findings] == ["wait"]
 
 
 def test_a_gate_that_could_not_tell_is_inconclusive() -> None:
