@@ -83,7 +83,7 @@ class Progress:
         elif self.verbose:
             self._tell_all(now, waiting_for, saw)
         elif self._can_change:
-            parts = [self._place(now), f"broken: {broken}" if broken else "", f"{_waiting(waiting_for)}: {saw}"]
+            parts = [self._place(now), f"broken: {broken}" if broken else "", f"{waiting_for}: {saw}"]
             self._change(" | ".join(part for part in parts if part))
         else:
             self._log(waiting_for, saw, broken)
@@ -120,7 +120,7 @@ class Progress:
             self._broken = broken
             return
         else:
-            self.line(f"  {_waiting(waiting_for)}{f': {saw}' if saw else ''}")
+            self.line(f"  {waiting_for}{f': {saw}' if saw else ''}")
         self._broken, self._printed_at = broken, self._real()
 
     def _place(self, now: float) -> str:
@@ -218,7 +218,7 @@ class Progress:
         """Make room for what pytest prints, and print the verdict of a test of ours that was not accepted."""
         self.clear()
         if self._is_ours(report.nodeid) and report.failed and _judged(report):
-            self.line(f"  {short(report.longreprtext, 300)}", red=True)
+            self.line(f"  {short(report.longreprtext, 500)}", red=True)
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_report_teststatus(self, report: pytest.TestReport) -> tuple[str, str, str] | None:
@@ -244,7 +244,8 @@ class ActiveFaults:
             fault = str(line.data.get("fault"))
             if line.kind == "fault.plan":
                 about: Mapping[str, Any] = line.data["about"]
-                self._planned[fault] = f"{about['proves'].replace('-', ' ')} ({', '.join(about['of'])})"
+                trial = ", as a short trial" if line.data.get("trial") else ""
+                self._planned[fault] = f"{about['proves'].replace('-', ' ')} ({', '.join(about['of'])}){trial}"
             elif line.kind == "fault.inject":
                 self._active[fault] = self._planned[fault]
             elif line.kind == "fault.close":
@@ -270,8 +271,3 @@ def _end_line(reporter: Any) -> None:
     reporter.ensure_newline()
     if reporter._tw.width_of_current_line:
         reporter._tw.line()
-
-
-def _waiting(waiting_for: str) -> str:
-    """Return the step with a prefix that says whether the run is still waiting for it."""
-    return waiting_for.replace("not yet: ", "waiting: ", 1).replace("cannot be told yet: ", "can't tell yet: ", 1)

@@ -14,7 +14,7 @@ from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.ceph_map import ASK
-from pytest_pveha.observe.condition import Condition
+from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import READ, Observer, View
 from pytest_pveha.observe.watchers.polling import EVERY, Turns
 from pytest_pveha.observe.watchers.streaks import Streaks
@@ -50,6 +50,11 @@ class MonWitness:
         self._observer.note(f"mon@{node.name}", "in quorum" if inside else "out", asked, self._clock.now(), "ssh")
 
 
+@expectation(
+    "arbiters-disagree",
+    "corosync and Ceph did not choose the same room within {within:duration}",
+    "Put the quorum device and Ceph's tiebreaker monitor in the same third location",
+)
 def agree(one: Nodes, other: Nodes, mons: Nodes) -> Condition:
     """Mons of the quorate side are in quorum, and none of the other side. Holds where there is no Ceph."""
 
@@ -68,6 +73,11 @@ def agree(one: Nodes, other: Nodes, mons: Nodes) -> Condition:
     return Condition("corosync and Ceph go on in one and the same room", ask)
 
 
+@expectation(
+    "room-without-data",
+    "Ceph did not serve all data from the remaining room within {within:duration}",
+    "Check with “ceph osd crush rule dump” that each room has copies of all data, and that stretch mode is on",
+)
 def data_served(nodes: Nodes, mons: Nodes) -> Condition:
     """Every placement group is active, and served only by OSDs of the side whose mons are in quorum."""
 
@@ -93,6 +103,11 @@ def data_served(nodes: Nodes, mons: Nodes) -> Condition:
     return Condition("Ceph serves all data from one room", ask)
 
 
+@expectation(
+    "ceph-disturbed",
+    "Ceph did not serve all data with all its monitors within {within:duration}",
+    "Run “ceph health detail”, and check the networks of the monitors",
+)
 def undisturbed(mons: Nodes) -> Condition:
     """Every mon is in quorum, and every placement group is active. Holds where there is no Ceph."""
 

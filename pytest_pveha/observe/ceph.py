@@ -15,7 +15,7 @@ from pytest_pveha.observe import ceph_map
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.ceph_map import ASK, told_by
 from pytest_pveha.observe.ceph_prediction import Prediction
-from pytest_pveha.observe.condition import Condition
+from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
 
 REBUILDS = frozenset({"recovering", "recovery_wait", "backfilling", "backfill_wait", "forced_recovery"})
@@ -38,6 +38,11 @@ def _osd_map(observer: Observer) -> OsdMap:
     return told_by(observer, lambda node: shell.osd_map(node, observer.site.clock.deadline(ASK)))
 
 
+@expectation(
+    "osd-not-down",
+    "Ceph did not mark the failed OSDs down within {within:duration}",
+    "Check osd_heartbeat_grace, and that the flag nodown is not set",
+)
 def all_down(osds: Iterable[OsdDaemon]) -> Condition:
     """Ceph calls each of these OSDs down, and the others serve without them."""
     wanted = tuple(osds)
@@ -52,6 +57,11 @@ def all_down(osds: Iterable[OsdDaemon]) -> Condition:
     return Condition(f"Ceph calls {', '.join(osd.name for osd in wanted)} down", ask)
 
 
+@expectation(
+    "osd-not-out",
+    "Ceph did not mark {osd} out within {within:duration}",
+    "Check mon_osd_down_out_interval, and that the flag noout is not set",
+)
 def marked_out(osd: OsdDaemon) -> Condition:
     """The mons have marked the OSD out by themselves, so its data is rebuilt."""
 
@@ -64,6 +74,11 @@ def marked_out(osd: OsdDaemon) -> Condition:
     return Condition(f"{osd.name} is marked out by itself", ask)
 
 
+@expectation(
+    "osd-not-restarted",
+    "{osd} did not come back by itself within {within:duration}",
+    "Read “journalctl -u 'ceph-osd@*'” on its node; systemd may have reached its start limit",
+)
 def back(osd: OsdDaemon) -> Condition:
     """The OSD has come up again since it was read, and is in."""
 
@@ -78,6 +93,11 @@ def back(osd: OsdDaemon) -> Condition:
     return Condition(f"{osd.name} comes back by itself", ask)
 
 
+@expectation(
+    "osd-not-back",
+    "not all OSDs were up and in again within {within:duration}",
+    "Find them with “ceph osd tree down”, and read their logs",
+)
 def all_up(osds: Iterable[OsdDaemon]) -> Condition:
     """Ceph calls each of these OSDs up and in again."""
     wanted = tuple(osds)
@@ -94,6 +114,11 @@ def all_up(osds: Iterable[OsdDaemon]) -> Condition:
     return Condition(f"{', '.join(osd.name for osd in wanted)} up and in again", ask)
 
 
+@expectation(
+    "ceph-not-serving",
+    "Ceph did not keep serving with fewer copies within {within:duration}",
+    "Check size and min_size of the pools, and their failure domain",
+)
 def degraded() -> Condition:
     """Placement groups lack copies, and all of them serve."""
 
@@ -107,6 +132,11 @@ def degraded() -> Condition:
     return Condition("placement groups are degraded and serve on", ask)
 
 
+@expectation(
+    "rebuild-not-begun",
+    "Ceph did not begin to rebuild within {within:duration}",
+    "Check with “ceph status” for the flags norecover and nobackfill, and for full OSDs",
+)
 def rebuilding() -> Condition:
     """Ceph rebuilds the lost copies, or has rebuilt them all without the lost OSDs."""
 
@@ -126,6 +156,11 @@ def rebuilt(observer: Observer, found: CephStatus) -> Answer:
     return yes(f"it is rebuilt: {answer.saw}") if answer.verdict == "yes" else answer
 
 
+@expectation(
+    "ceph-not-clean",
+    "Ceph did not restore all copies within {within:duration}",
+    "Check with “ceph status” what holds the recovery up: flags, full OSDs or a slow network",
+)
 def clean() -> Condition:
     """Every placement group is active+clean, by a status that is newer than the OSD map."""
 
@@ -135,6 +170,11 @@ def clean() -> Condition:
     return Condition("all placement groups are active+clean", ask)
 
 
+@expectation(
+    "ceph-unexpected",
+    "Ceph's placement groups did not behave as its CRUSH rules say within {within:duration}",
+    "Run “ceph health detail”, and look for other OSDs that are down",
+)
 def as_predicted(told: Prediction) -> Condition:
     """Exactly the predicted placement groups lack copies, and all of them serve."""
 
@@ -154,6 +194,11 @@ def as_predicted(told: Prediction) -> Condition:
     return Condition("each placement group is as it was foreseen", ask)
 
 
+@expectation(
+    "mons-without-quorum",
+    "Ceph's remaining monitors did not form a quorum within {within:duration}",
+    "Run “ceph mon stat”, and check the network and the clocks of the monitors",
+)
 def mons_in_quorum(names: Iterable[str]) -> Condition:
     """All of these mons are in quorum, and one of them leads. No mon without power is still listed."""
     wanted = frozenset(names)

@@ -25,7 +25,7 @@ harm for longer."""
 SHARE = 50
 """A long wait asks after every fiftieth of the time waited so far: precise enough, and easy on a busy cluster."""
 
-_SO_FAR: dict[Verdict, str] = {"yes": "", "no": "not yet: ", "cant_tell": "cannot be told yet: ", "not_there": ""}
+_SO_FAR: dict[Verdict, str] = {"yes": "", "no": "waiting: ", "cant_tell": "can't tell yet: ", "not_there": ""}
 """What the terminal shows before the name of the condition, which says what is to become true."""
 
 
@@ -56,13 +56,14 @@ def expectation(name: str, headline: str, remedy: str) -> Callable[[Callable[P, 
 
         @wraps(make)
         def coded(*args: P.args, **kwargs: P.kwargs) -> Condition:
+            made = make(*args, **kwargs)
             given = parameters.bind(*args, **kwargs)
             given.apply_defaults()
             fields = {key: _plain(given.arguments[key]) for key in named if key in given.arguments}
             first = next(iter(fields.values()), "")
             subject = first[0] if isinstance(first, list) and len(first) == 1 else first
             fields["subject"] = subject if isinstance(subject, str) else ""
-            return replace(make(*args, **kwargs), code=code, fields=fields)
+            return replace(made, code=code, fields=fields)
 
         return coded
 

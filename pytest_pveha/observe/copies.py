@@ -14,8 +14,9 @@ from pytest_pveha.handles.backups import Backup
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.handles.isolation import addresses, foreign_volumes, hazards, open_links
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
-from pytest_pveha.observe.condition import Condition
+from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.terms.finding import carrying, define
 
 _DISK = re.compile(r"(?:scsi|virtio|sata|ide|mp)\d+|rootfs")
 NO_AGENT = "No QEMU guest agent configured"
@@ -85,6 +86,19 @@ _AFTERMATH = re.compile(r"^TASK|^temporary volume |^unable to cleanup |successfu
 # --- conditions ------------------------------------------------------------------------------------------------------
 
 
+RESTORE_FAILED = define(
+    "restore-failed",
+    "the restore of {subject} to {copy} failed",
+    "Read the restore's task log, and verify the backup",
+    ends_test=True,
+)
+
+
+@expectation(
+    "restore-unfinished",
+    "the restore did not end within {within:duration}",
+    "Read the restore's task log, and check the speed of the backup server and the target storage",
+)
 def restored(copy: RestoredCopy) -> Condition:
     """The restore has ended well.
 
@@ -109,11 +123,17 @@ def restored(copy: RestoredCopy) -> Condition:
                 f"PVE refused the restore to {copy.sid} to our API token, which says nothing about the backup: "
                 f"{last.ended[:200]}: {why[:200]}"
             )
-        raise NotMet(f"the restore to {copy.sid} failed: {last.ended[:200]}: {why[:200]}", f"{last.ended}: {why}"[:400])
+        failed = RESTORE_FAILED(copy.of.sid, f"{last.ended[:200]}: {why[:200]}", copy=copy.sid)
+        raise carrying(NotMet(failed.text, failed.details), failed)
 
     return Condition(f"{copy.of.sid} is restored", ask)
 
 
+@expectation(
+    "copy-locked",
+    "the restored guest was still locked after {within:duration}",
+    "Read the restore's task log: a restore that ends well removes its lock",
+)
 def unlocked(copy: RestoredCopy) -> Condition:
     """The copy is not locked, so that it can be started."""
 
@@ -127,6 +147,9 @@ def unlocked(copy: RestoredCopy) -> Condition:
     return Condition(f"the copy of {copy.of.sid} is not locked", ask)
 
 
+@expectation(
+    "copy-not-running", "the restored guest did not start within {within:duration}", "Read the log of its start task"
+)
 def runs(copy: RestoredCopy) -> Condition:
     """The copy's process runs."""
 
@@ -139,6 +162,11 @@ def runs(copy: RestoredCopy) -> Condition:
     return Condition(f"the copy of {copy.of.sid} runs", ask)
 
 
+@expectation(
+    "copy-not-booting",
+    "the restored guest did not boot within {within:duration}",
+    "Check that the backup has the boot disk, and that the guest runs the QEMU guest agent",
+)
 def answers_inside(copy: RestoredCopy) -> Condition:
     """The copy's agent answers, or a container's shell. Its network links are down, so no other service can."""
 

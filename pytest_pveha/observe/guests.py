@@ -7,10 +7,15 @@ from pytest_pveha.handles.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe import ha
 from pytest_pveha.observe.answer import Answer, cant_tell, never, no, yes
-from pytest_pveha.observe.condition import Condition
+from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
 
 
+@expectation(
+    "guest-not-on-node",
+    "{guest} did not run on {node} within {within:duration}",
+    "Read the guest's tasks, and “journalctl -u pve-ha-crm -u pve-ha-lrm”",
+)
 def runs_on(guest: Guest, node: Node) -> Condition:
     """HA calls the guest started on that node, and its process was seen there.
 
@@ -29,11 +34,21 @@ def runs_on(guest: Guest, node: Node) -> Condition:
     return Condition(f"{guest.sid} runs on {node.name}", ask)
 
 
+@expectation(
+    "guest-not-responding",
+    "{guest} did not respond within {within:duration}",
+    "Look at the guest's console, and check its bridge and VLAN on the node where it runs",
+)
 def answers(guest: Guest) -> Condition:
     """The guest has answered every probe for ten seconds."""
     return Condition(f"{guest.sid} answers", ha.answering(Guests([guest])).ask)
 
 
+@expectation(
+    "guest-not-restarted",
+    "HA did not restart {guest} on {on} within {within:duration}",
+    "Check max_restart of the HA resource, and read the guest's start task",
+)
 def started_again(guest: Guest, on: Node) -> Condition:
     """HA has started the guest again on that node: its process is younger than the incident."""
 
@@ -46,6 +61,11 @@ def started_again(guest: Guest, on: Node) -> Condition:
     return Condition(f"{guest.sid} is started again on {on.name}", ask)
 
 
+@expectation(
+    "guest-not-left-alone",
+    "HA did not leave {guest} running on {on}",
+    "Read the guest's tasks, and “journalctl -u pve-ha-crm -u pve-ha-lrm”",
+)
 def untouched(guest: Guest, on: Node) -> Condition:
     """HA has left the guest alone: it runs on that node, and its process is older than the incident."""
 

@@ -34,6 +34,11 @@ _TASK_ENDED = re.compile(r"end task UPID:[^ ]*:(?:qmstart|vzstart|qmigrate|vzmig
 9.2 a move that failed ends with ``migration aborted``)."""
 
 
+@expectation(
+    "loss-not-noticed",
+    "the cluster did not drop {victim} and stay quorate within {within:duration}",
+    "Run “pvecm status” on another node, and check corosync's token timeout",
+)
 def membership_lost(victim: Node) -> Condition:
     """The other nodes no longer count the node as a member, and are quorate without it."""
 
@@ -56,6 +61,11 @@ _MOVED = ("recover service '", "' to 'started'")
 """What the CRM logs after a fence. Only a journal that has one of these lines would have the fence's, too."""
 
 
+@expectation(
+    "not-fenced",
+    "HA did not fence {victim} within {within:duration}",
+    "Read “journalctl -u pve-ha-crm” on the CRM master, and check with “ha-manager status” that HA is armed",
+)
 def fenced(victim: Node) -> Condition:
     """The HA manager has fenced the node: it has the dead node's agent lock, and its journal says so.
 
@@ -83,11 +93,21 @@ def fenced(victim: Node) -> Condition:
     return Condition(f"node {victim.name} is fenced", ask)
 
 
+@expectation(
+    "not-all-fenced",
+    "HA did not fence {victims} within {within:duration}",
+    "Read “journalctl -u pve-ha-crm” on the CRM master, and check with “ha-manager status” that HA is armed",
+)
 def all_fenced(victims: Nodes) -> Condition:
     """The HA manager has fenced each of these nodes."""
     return each_of(victims, fenced, f"{', '.join(victims.names)} fenced")
 
 
+@expectation(
+    "lrm-not-idle",
+    "the LRM of {nodes} did not become idle within {within:duration}",
+    "Check with “ha-manager status” that no HA guest is left there",
+)
 def at_rest(nodes: Nodes) -> Condition:
     """No LRM of these nodes holds its lock or its watchdog. It releases both ten minutes after its last guest."""
 
@@ -107,6 +127,11 @@ def at_rest(nodes: Nodes) -> Condition:
     return Condition(f"{', '.join(nodes.names)} guards no guest", ask)
 
 
+@expectation(
+    "no-new-master",
+    "none of {nodes} became CRM master within {within:duration}",
+    "Check “systemctl status pve-ha-crm” on those nodes",
+)
 def led_by(nodes: Nodes) -> Condition:
     """One of these nodes is CRM master, and has written since this was first asked."""
     first: list[float] = []
@@ -126,6 +151,11 @@ def led_by(nodes: Nodes) -> Condition:
     return Condition(f"one of {', '.join(nodes.names)} leads HA", ask)
 
 
+@expectation(
+    "nodes-not-back",
+    "not all of {nodes} were back in the cluster within {within:duration}",
+    "Look at the node's console, then at “systemctl --failed” and “pvecm status” there",
+)
 def all_online(nodes: Nodes) -> Condition:
     """Each of these nodes is a quorate member again, and its LRM works."""
     return each_of(nodes, online, f"{', '.join(nodes.names)} back")
@@ -265,6 +295,11 @@ def nobody_moves() -> Condition:
     return Condition("no HA service on its way", ask)
 
 
+@expectation(
+    "guests-not-started",
+    "HA did not start all guests on {on} within {within:duration}",
+    "Read the guest's tasks, and “journalctl -u pve-ha-crm -u pve-ha-lrm”",
+)
 def started(guests: Guests, on: Nodes) -> Condition:
     """Each guest is started by HA on one of these nodes, and its process was seen there."""
     why = HaRefusals()
@@ -291,6 +326,11 @@ def started(guests: Guests, on: Nodes) -> Condition:
     return Condition(f"{len(guests)} guests are started on {', '.join(on.names)}", ask)
 
 
+@expectation(
+    "node-not-back",
+    "{node} was not back in the cluster within {within:duration}",
+    "Look at the node's console, then at “systemctl --failed” and “pvecm status” there",
+)
 def online(node: Node) -> Condition:
     """The node is a quorate member again, HA calls it online, and its LRM writes fresh stamps."""
 
@@ -368,6 +408,11 @@ LASTING = 10.0
 """Seconds without a bad answer after which a guest has recovered."""
 
 
+@expectation(
+    "guests-not-responding",
+    "not all guests responded again within {within:duration}",
+    "Look at the guest's console, and check its bridge and VLAN on the node where it runs now",
+)
 def answering(guests: Guests) -> Condition:
     """Every guest's application has answered every probe for ten seconds, unless others asked HA to stop the guest."""
 

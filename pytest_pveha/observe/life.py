@@ -8,7 +8,7 @@ from pytest_pveha.handles.guest import Guests
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.watchdog import SOFTWARE
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
-from pytest_pveha.observe.condition import Condition
+from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.reachable import answering
 
@@ -37,6 +37,11 @@ def answers(observer: Observer, node: Node) -> bool:
     return False
 
 
+@expectation(
+    "node-stays-up",
+    "{victim} was still running after {within:duration}, so its watchdog did not reset it",
+    "Check “systemctl status watchdog-mux” and the watchdog module in /etc/default/pve-ha-manager",
+)
 def silent(victim: Node) -> Condition:
     """The node answers at none of its addresses."""
 
@@ -52,6 +57,11 @@ def silent(victim: Node) -> Condition:
     return Condition(f"node {victim.name} falls silent", ask, closely=True)
 
 
+@expectation(
+    "node-not-reset",
+    "{victim} was not reset within {within:duration}",
+    "Check “systemctl status watchdog-mux” and the watchdog module in /etc/default/pve-ha-manager",
+)
 def reset(victim: Node) -> Condition:
     """The node has a new boot id since the incident began."""
 
@@ -66,6 +76,11 @@ def reset(victim: Node) -> Condition:
     return Condition(f"node {victim.name} is reset", ask)
 
 
+@expectation(
+    "no-restart-after-panic",
+    "{victim} did not restart by itself within {within:duration} of its kernel panic",
+    "Check “sysctl kernel.panic” and the hardware watchdog on that node",
+)
 def restarted_as_set(victim: Node) -> Condition:
     """The node has restarted by itself after a kernel panic, if its kernel or its watchdog is set to do that."""
 
@@ -88,6 +103,11 @@ def restarted_as_set(victim: Node) -> Condition:
     return Condition(f"node {victim.name} restarts as it is set to", ask)
 
 
+@expectation(
+    "guests-not-recovered",
+    "the guests of {victim} did not run again within {within:duration}",
+    "Read the guest's tasks, and “journalctl -u pve-ha-crm -u pve-ha-lrm”",
+)
 def recovered(residents: Guests, victim: Node) -> Condition:
     """Each guest runs on another node, or again on its own node after that was reset. Its process was seen there."""
 

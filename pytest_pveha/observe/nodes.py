@@ -6,7 +6,7 @@ from pytest_pveha.handles.guest import Guests
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe import ha
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
-from pytest_pveha.observe.condition import Condition
+from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import READ, Observer
 
 _ASKED = "got shutdown request with shutdown policy"
@@ -16,6 +16,11 @@ _FENCED = "fencing: acknowledged - got agent lock for node '{node}'"
 """Lines of the HA daemons (wording: pve-ha-manager 5.2, LRM.pm and Manager.pm; recorded on PVE 9.1.9)."""
 
 
+@expectation(
+    "fenced-needlessly",
+    "HA fenced {victim}, which should have stayed in the cluster",
+    "Read “journalctl -u pve-ha-crm” on the CRM master, and check the node's corosync links",
+)
 def not_fenced(victim: Node) -> Condition:
     """No CRM has fenced the node since the incident began, or begun to.
 
@@ -32,6 +37,11 @@ def not_fenced(victim: Node) -> Condition:
     return Condition(f"node {victim.name} was not fenced", ask)
 
 
+@expectation(
+    "reset-during-shutdown",
+    "{victim} did not close its watchdog while it shut down",
+    "Read “journalctl -b -1 -u pve-ha-lrm” on that node, and look for a guest or mount that delays the shutdown",
+)
 def closed_its_watchdog(victim: Node) -> Condition:
     """The node's LRM closed its watchdog during the shutdown, so the node was not reset."""
 
@@ -47,6 +57,11 @@ def closed_its_watchdog(victim: Node) -> Condition:
     return Condition(f"node {victim.name} went down without its watchdog", ask)
 
 
+@expectation(
+    "node-not-empty",
+    "{node} still had guests after {within:duration}",
+    "Read the migration tasks, and check the guests' HA rules",
+)
 def empty(node: Node) -> Condition:
     """HA has no started service on the node, no guest of the inventory runs there, and its LRM is idle."""
 
@@ -65,6 +80,9 @@ def empty(node: Node) -> Condition:
     return Condition(f"node {node.name} is empty", ask)
 
 
+@expectation(
+    "node-not-voting", "{node} did not count all votes within {within:duration}", "Run “pvecm status” on that node"
+)
 def votes(node: Node) -> Condition:
     """The node says itself that it is quorate and counts every vote."""
 
@@ -76,6 +94,11 @@ def votes(node: Node) -> Condition:
     return Condition(f"node {node.name} votes", ask)
 
 
+@expectation(
+    "guests-not-frozen",
+    "HA did not freeze the guests of {victim} within {within:duration}, as its shutdown policy says",
+    "Read “journalctl -u pve-ha-crm” on the CRM master",
+)
 def frozen(guests: Guests, victim: Node) -> Condition:
     """HA has frozen each guest on the node, so it does not recover them, however long the node is away."""
 
@@ -94,6 +117,11 @@ def frozen(guests: Guests, victim: Node) -> Condition:
     return Condition(f"{len(guests)} guests are frozen on {victim.name}", ask)
 
 
+@expectation(
+    "moved-without-fence",
+    "guests left {victim} although HA had not fenced it",
+    "Read “journalctl -u pve-ha-crm” on the CRM master",
+)
 def recovered_or_home(guests: Guests, victim: Node) -> Condition:
     """No guest has left the node, or a CRM fenced the node first."""
 

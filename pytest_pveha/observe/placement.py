@@ -7,13 +7,18 @@ from collections.abc import Mapping
 from pytest_pveha.handles.guest import Guests, Nodes
 from pytest_pveha.handles.ha_homes import company, rightful
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
-from pytest_pveha.observe.condition import Condition
+from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import READ, Observer
 
 _RUNNING = ("started", "migrate", "freeze")
 """States in which the HA manager keeps a service running."""
 
 
+@expectation(
+    "rules-not-obeyed",
+    "guests were not where their HA rules allow within {within:duration}",
+    "Check “ha-manager rules config” for conflicts. Read “journalctl -u pve-ha-crm” on the CRM master",
+)
 def by_the_rules(guests: Guests) -> Condition:
     """Each guest is where HA's rules allow it while these nodes are online, beside and apart from the guests they
     name."""
@@ -54,6 +59,12 @@ def _parted_or_met(together: bool, sids: frozenset[str], where: Mapping[str, str
     return ""
 
 
+@expectation(
+    "node-overfull",
+    "HA put more guests on a node than fit into its memory",
+    "Switch on the static scheduler in Datacenter → Options → Cluster Resource Scheduling, or spread the guests "
+    "with HA rules",
+)
 def within_memory(nodes: Nodes) -> Condition:
     """The guests on each of these nodes are configured with no more memory than the node has.
 

@@ -10,7 +10,7 @@ from pytest_pveha.handles import corosync
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, yes
-from pytest_pveha.observe.condition import Condition
+from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import READ, Observer
 
 PROBE = "/etc/pve/priv/pveha-write-probe"
@@ -23,11 +23,21 @@ _BITTEN = "watchdog expired"
 """watchdog-mux writes this before the hardware resets the node (pve-ha-manager watchdog-mux.c)."""
 
 
+@expectation(
+    "minority-quorate",
+    "{nodes} did not lose quorum within {within:duration}",
+    "Check the votes with “pvecm status”, and remove two_node or a lowered expected_votes",
+)
 def lost(nodes: Nodes) -> Condition:
     """Each of these nodes says that it is not quorate."""
     return _all_say(nodes, quorate=False)
 
 
+@expectation(
+    "majority-not-quorate",
+    "{nodes} did not have quorum within {within:duration}",
+    "Check the votes with “pvecm status”, including those of the quorum device",
+)
 def kept(nodes: Nodes) -> Condition:
     """Each of these nodes says that it is quorate."""
     return _all_say(nodes, quorate=True)
@@ -51,6 +61,11 @@ def _all_say(nodes: Nodes, *, quorate: bool) -> Condition:
     return Condition(f"{_names(nodes)}: {word} by their own word", ask)
 
 
+@expectation(
+    "writable-without-quorum",
+    "/etc/pve stayed writable on {nodes} without quorum",
+    "Check that pmxcfs does not run in local mode there",
+)
 def refuses_writes(nodes: Nodes) -> Condition:
     """The cluster file system on each of these nodes refuses writes. The attempt leaves nothing behind."""
 
@@ -73,6 +88,11 @@ def refuses_writes(nodes: Nodes) -> Condition:
     return Condition(f"{_names(nodes)}: nothing can be written below /etc/pve", ask)
 
 
+@expectation(
+    "minority-not-reset",
+    "the watchdog did not reset {nodes} within {within:duration}",
+    "Check “systemctl status watchdog-mux” and the watchdog module in /etc/default/pve-ha-manager",
+)
 def reset(nodes: Nodes) -> Condition:
     """Each of these nodes has a new boot id since the incident began: it was reset, and has booted."""
 
@@ -117,6 +137,11 @@ def _why(observer: Observer, node: Node) -> str:
     return ", its journal: watchdog expired" if any(_BITTEN in line.text for line in lines) else ""
 
 
+@expectation(
+    "no-single-winner",
+    "not exactly one side of the cut was quorate within {within:duration}",
+    "Check the votes with “pvecm status”, and that both sides reach the quorum device",
+)
 def one_side(one: Nodes, other: Nodes) -> Condition:
     """All nodes of one side are quorate, and none of the other side."""
 
@@ -139,6 +164,11 @@ def _quorate(observer: Observer, nodes: Nodes) -> dict[str, bool]:
     return {node.name: corosync.quorum(node, deadline(READ)).quorate for node in nodes}
 
 
+@expectation(
+    "loser-writable",
+    "/etc/pve stayed writable on the side without quorum",
+    "Check that pmxcfs does not run in local mode there",
+)
 def loser_refuses_writes(one: Nodes, other: Nodes) -> Condition:
     """The side without quorum refuses writes. The condition finds out which side that is."""
 
@@ -151,6 +181,11 @@ def loser_refuses_writes(one: Nodes, other: Nodes) -> Condition:
     return Condition(f"the side of {_names(one)} and {_names(other)} that lost writes nothing below /etc/pve", ask)
 
 
+@expectation(
+    "loser-not-reset",
+    "the watchdogs did not reset the side without quorum within {within:duration}",
+    "Check “systemctl status watchdog-mux” and the watchdog module in /etc/default/pve-ha-manager",
+)
 def loser_reset(one: Nodes, other: Nodes) -> Condition:
     """The side without quorum is reset, as far as its nodes guarded guests. The first question finds out which side."""
     losers: list[Node] = []
@@ -170,11 +205,21 @@ def loser_reset(one: Nodes, other: Nodes) -> Condition:
     return Condition(f"the side of {_names(one)} and {_names(other)} that lost is reset by its watchdogs", ask)
 
 
+@expectation(
+    "qdevice-not-back",
+    "the quorum device did not vote within {within:duration}",
+    "Check “corosync-qdevice-tool -s” on the nodes, and corosync-qnetd on the device",
+)
 def device_votes(nodes: Nodes) -> Condition:
     """Each of these nodes counts votes of the quorum device."""
     return _device(nodes, votes=True)
 
 
+@expectation(
+    "qdevice-still-counted",
+    "the nodes still counted the lost quorum device after {within:duration}",
+    "Check the timeouts of the quorum device in corosync.conf",
+)
 def device_gone(nodes: Nodes) -> Condition:
     """Each of these nodes counts no vote of the quorum device."""
     return _device(nodes, votes=False)
@@ -198,6 +243,11 @@ def _device(nodes: Nodes, *, votes: bool) -> Condition:
     return Condition(f"{_names(nodes)}: the quorum device {'votes' if votes else 'is gone'}", ask)
 
 
+@expectation(
+    "qdevice-loss-unseen",
+    "the nodes did not report the loss of the quorum device within {within:duration}",
+    "Check “corosync-qdevice-tool -s” on the nodes",
+)
 def device_missed(nodes: Nodes) -> Condition:
     """Each of these nodes says itself that it is not connected to the quorum device, so that an operator sees it."""
 
@@ -211,6 +261,11 @@ def device_missed(nodes: Nodes) -> Condition:
     return Condition(f"{_names(nodes)} say that the quorum device is missing", ask)
 
 
+@expectation(
+    "links-not-back",
+    "not all corosync links were up again within {within:duration}",
+    "Run “corosync-cfgtool -s” on the nodes, and check the cable and switch port of the link that is down",
+)
 def links_up(nodes: Nodes) -> Condition:
     """Each of these nodes calls all its links connected to all others."""
 
@@ -225,6 +280,11 @@ def links_up(nodes: Nodes) -> Condition:
     return Condition("all corosync links are up again", ask)
 
 
+@expectation(
+    "link-not-back",
+    "corosync link {link} was not up again within {within:duration}",
+    "Run “corosync-cfgtool -s” on the nodes, and check the cable and switch port of the link that is down",
+)
 def link_up(nodes: Nodes, link: int) -> Condition:
     """Each of these nodes calls that link connected to all others."""
 

@@ -14,7 +14,7 @@ from pytest_pveha.handles.replication import Status
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe import ha
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
-from pytest_pveha.observe.condition import Condition, each_of
+from pytest_pveha.observe.condition import Condition, each_of, expectation
 from pytest_pveha.observe.observer import READ, Observer
 
 _SOON = 16 * 60
@@ -50,6 +50,11 @@ def worst_lag(site: Site, jobs: Iterable[Status], places: Collection[str]) -> La
     return max(there, key=lambda lag: lag.seconds) if there else min(lags, key=lambda lag: lag.seconds)
 
 
+@expectation(
+    "replica-not-started",
+    "HA did not start all guests on their replicas within {within:duration}",
+    "Restrict each guest by an HA rule to the nodes that have its replica, and read its start task",
+)
 def on_replicas(replicas: Replicas, nodes: Nodes) -> Condition:
     """HA has started each guest on a node to which it was replicated, and its process was seen there."""
 
@@ -60,6 +65,11 @@ def on_replicas(replicas: Replicas, nodes: Nodes) -> Condition:
     return each_of(replicas, of, f"{len(replicas)} guests are started where a replica of each is")
 
 
+@expectation(
+    "replica-unknown",
+    "we found no replication snapshot that the guests started from",
+    "Run “zfs list -t snapshot” on the new node, and “pvesr status”",
+)
 def started_from(replicas: Replicas) -> Condition:
     """Write what each guest has started from: its job's newest snapshot from before the fault, on its present node.
 
@@ -98,6 +108,11 @@ def started_from(replicas: Replicas) -> Condition:
     return Condition("what each guest started from is known", ask)
 
 
+@expectation(
+    "replication-not-reversed",
+    "the replication jobs did not reverse their direction within {within:duration}",
+    "Run “pvesr status” on the new node, and check /etc/pve/replication.cfg",
+)
 def turned_round(replicas: Replicas) -> Condition:
     """Each guest's job runs on the guest's present node, and replicates it to the node where it was."""
 
@@ -117,6 +132,11 @@ def turned_round(replicas: Replicas) -> Condition:
     return Condition("the replication jobs turn round", ask)
 
 
+@expectation(
+    "replication-not-resumed",
+    "not all guests were replicated again within {within:duration}",
+    "Run “pvesr status”, and read the failed job's log",
+)
 def synced(replicas: Replicas, *, trigger: bool = False) -> Condition:
     """Each guest's jobs have run well since the first question, so the replicas have what it wrote until then.
 

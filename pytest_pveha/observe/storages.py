@@ -9,7 +9,7 @@ from pytest_pveha.handles.guest import Guests, Nodes
 from pytest_pveha.handles.storage_server import Served
 from pytest_pveha.handles.storages import HOLDS_GUESTS
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
-from pytest_pveha.observe.condition import Condition
+from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import READ, Observer
 
 PATIENT = 60.0
@@ -34,6 +34,11 @@ def at_hand(observer: Observer, nodes: Iterable[str]) -> dict[str, list[str] | N
     return by_node
 
 
+@expectation(
+    "storage-loss-unseen",
+    "no node reported {storage} as inactive within {within:duration}",
+    "Check “systemctl status pvestatd”, and “pvesm status” on the nodes",
+)
 def noticed(storage: Served, nodes: Nodes) -> Condition:
     """A node calls the storage inactive in its own status, so that an operator sees it."""
     first = next(iter(nodes))
@@ -50,6 +55,11 @@ def noticed(storage: Served, nodes: Nodes) -> Condition:
     return Condition(f"{storage.name} is seen to be inactive", ask)
 
 
+@expectation(
+    "storage-not-back",
+    "{storage} was not active on every node again within {within:duration}",
+    "Run “pvesm status” on the nodes, and look for stale mounts or sessions",
+)
 def active(storage: Served, nodes: Nodes) -> Condition:
     """Every node calls the storage active in its own status."""
 

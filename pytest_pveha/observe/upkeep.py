@@ -9,12 +9,17 @@ from pytest_pveha.handles.guest import Guests, Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.clocks import wrong_clock
-from pytest_pveha.observe.condition import Condition
+from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.ha import under_way
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.state.snapshot import Snapshot
 
 
+@expectation(
+    "maintenance-not-emptied",
+    "HA did not move all guests off {node} within {within:duration}",
+    "Read the migration tasks, and check the guests' HA rules",
+)
 def emptied(node: Node) -> Condition:
     """The node is in maintenance, and no HA service is on it or still leaving it, so it may be shut down."""
 
@@ -36,6 +41,11 @@ def emptied(node: Node) -> Condition:
     return Condition(f"node {node.name} is empty", ask)
 
 
+@expectation(
+    "reboot-unfinished",
+    "{node} was not back from its reboot within {within:duration}",
+    "Look at the node's console, then at “systemctl --failed” and “pvecm status” there",
+)
 def rebooted(node: Node, before: Snapshot) -> Condition:
     """The node has another boot id than before, is a member again, and its LRM writes fresh stamps."""
 
@@ -57,6 +67,11 @@ def rebooted(node: Node, before: Snapshot) -> Condition:
     return Condition(f"node {node.name} is back from its reboot", ask)
 
 
+@expectation(
+    "ha-not-working",
+    "HA did not work on every node again within {within:duration}",
+    "Run “ha-manager status”, and “systemctl status pve-ha-crm pve-ha-lrm” on the node that it names",
+)
 def ha_working(nodes: Nodes) -> Condition:
     """The CRM master and every node's LRM have written since the first question, every node is online, and no HA
     service is still on its way, in the inventory or not."""
@@ -83,6 +98,11 @@ def ha_working(nodes: Nodes) -> Condition:
     return Condition("the HA manager works on every node", ask)
 
 
+@expectation(
+    "guests-not-home",
+    "the guests were not back on their nodes within {within:duration}",
+    "Read the guest's tasks, and “journalctl -u pve-ha-crm -u pve-ha-lrm”",
+)
 def home(guests: Guests, before: Snapshot) -> Condition:
     """Each guest has its earlier HA state on its earlier node, and its process was seen there. No other HA service is
     still on its way."""
@@ -113,6 +133,11 @@ def home(guests: Guests, before: Snapshot) -> Condition:
     return Condition(f"{len(guests)} guests are home", ask)
 
 
+@expectation(
+    "guests-not-settled",
+    "the guests had not settled within {within:duration}",
+    "Read the guest's tasks, and “journalctl -u pve-ha-crm -u pve-ha-lrm”",
+)
 def settled(guests: Guests, before: Snapshot) -> Condition:
     """Each guest has its earlier HA state, on any node: rules may keep it where it went. No other HA service is still
     on its way."""
@@ -137,6 +162,11 @@ def settled(guests: Guests, before: Snapshot) -> Condition:
     return Condition(f"{len(guests)} guests are settled", ask)
 
 
+@expectation(
+    "versions-differ-afterwards",
+    "the nodes ran different versions afterwards",
+    "Update the node that is behind, and reboot it",
+)
 def same_version(nodes: Nodes) -> Condition:
     """Every node runs the same Proxmox VE and the same kernel."""
 

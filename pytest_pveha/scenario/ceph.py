@@ -14,7 +14,7 @@ from pytest_pveha.observe import ceph, ceph_map
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.ceph_map import ASK, told_by
 from pytest_pveha.observe.ceph_prediction import ASSUMED_RATE, CephMap, Prediction, without
-from pytest_pveha.observe.condition import Condition
+from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
 
 WINDOW = 1800.0
@@ -103,6 +103,11 @@ class Outlook:
         return progress(WATCHED) if self._too_long else ceph.clean()
 
 
+@expectation(
+    "rebuild-stalled",
+    "Ceph's rebuild made no progress within {within:duration}",
+    "Check with “ceph status” what holds the recovery up: flags, full OSDs or a slow network",
+)
 def progress(seconds: float) -> Condition:
     """So long something has been rebuilt, and less is lacking than before."""
     seen: list[tuple[int, int]] = []

@@ -12,7 +12,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe import ha
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
-from pytest_pveha.observe.condition import Condition
+from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import READ, Observer
 
 
@@ -38,6 +38,11 @@ class Homes:
         places = places_after(self.rules, self.nodes.names, home.name)
         return Guests(guest for guest in guests if places.get(guest.sid) == frozenset({home.name}))
 
+    @expectation(
+        "guests-not-returned",
+        "HA did not bring the guests of {home} where their rules say within {within:duration}",
+        "Check the guests' HA rules and their failback setting, and read their migration tasks",
+    )
     def returned(self, guests: Guests, home: Node) -> Condition:
         """After that node is back from maintenance or a shutdown, each of its guests is started where HA brings it.
 
@@ -47,6 +52,11 @@ class Homes:
         text = f"{len(guests)} guests are back on {home.name}, or where their rules let them stay"
         return self._where(guests, lambda guest: places.get(guest.sid, frozenset(self.nodes.names)), text)
 
+    @expectation(
+        "no-failback",
+        "HA did not move the guests to their preferred nodes within {within:duration}",
+        "Check the guests' HA rules and their failback setting, and read their migration tasks",
+    )
     def reached(self, guests: Guests) -> Condition:
         """Each guest is started on one of its homes, or anywhere if it has none, and its process was seen there.
 

@@ -64,9 +64,9 @@ def test_a_terminal_has_one_line_that_changes() -> None:
     screen = Screen(isatty=True)
     shown = progress(screen)
     shown.begin(0, 1200, "A node is lost")
-    shown.tell(5, "not yet: pve1 is fenced", "pve1 is online", "power cut (pve1)")
+    shown.tell(5, "waiting: pve1 is fenced", "pve1 is online", "power cut (pve1)")
     assert screen.lines == ["test 1 of 2 | broken: power cut (pve1) | waiting: pve1 is fenced: pve1 is online"]
-    shown.tell(6, "not yet: pve1 is fenced", "x " * 100, "power cut (pve1)")
+    shown.tell(6, "waiting: pve1 is fenced", "x " * 100, "power cut (pve1)")
     assert len(screen.lines[0]) < 100
     shown.line("a question")
     assert screen.lines == ["a question"]
@@ -78,7 +78,7 @@ def test_a_log_has_a_line_for_a_test_and_one_for_what_it_breaks() -> None:
     shown = progress(screen)
     shown.begin(0, 1200, "A node is lost")
     for second in range(200):
-        shown.tell(second, f"not yet: {second}", "", "power cut (pve1)")
+        shown.tell(second, f"waiting: {second}", "", "power cut (pve1)")
     shown.tell(201, "the site is as it was found", "", "")
     assert screen.written.getvalue() == "test 1 of 2: A node is lost\n  broken: power cut (pve1)\n"
 
@@ -88,8 +88,8 @@ def test_verbose_prints_every_step() -> None:
     screen = Screen(isatty=True)
     shown = progress(screen, verbosity=1)
     shown.begin(0, 1200, "A node is lost")
-    shown.tell(30, "not yet: pve1 is fenced", "pve1 is online", "power cut (pve1)")
-    assert screen.lines[-1] == "  [ 0.5 min of about 20 min] not yet: pve1 is fenced: pve1 is online"
+    shown.tell(30, "waiting: pve1 is fenced", "pve1 is online", "power cut (pve1)")
+    assert screen.lines[-1] == "  [ 0.5 min of about 20 min] waiting: pve1 is fenced: pve1 is online"
 
 
 @pytest.mark.parametrize("isatty", [True, False])

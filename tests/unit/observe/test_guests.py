@@ -98,7 +98,7 @@ def test_what_is_waited_for_is_not_told_as_if_it_were_so() -> None:
     told: list[str] = []
     answers = iter([cant_tell("no answer"), no("chassis on"), yes("chassis off")])
     wait_until(Condition("the node is off", lambda observer: next(answers)), 60, observer("started", [], told))
-    assert told == ["cannot be told yet: the node is off", "not yet: the node is off", "the node is off"]
+    assert told == ["can't tell yet: the node is off", "waiting: the node is off", "the node is off"]
     with pytest.raises(NotMet):
         wait_until(Condition("x", lambda observer: never("it is gone")), 60, observer("started", []))
 
