@@ -50,7 +50,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         metavar="RUN",
         help="compare with this earlier run, last-accepted, or none (default: the pinned run, or the last accepted)",
     )
-    group.addoption("--pveha-fail-on", choices=("regression",), help="exit code 9 if the run is worse than that one")
+    group.addoption(
+        "--pveha-fail-on",
+        choices=("regression", "warning"),
+        action="append",
+        help="fail an accepted run that is worse than that one (exit code 9), or has a warning (10); may be repeated",
+    )
     group.addoption("--pveha-real-only", action="store_true", help="refuse simulated sites (for CI that must mean it)")
     group.addoption("--pveha-reports", metavar="DIR", help="where run folders go (default: reports/ beside the config)")
     group.addoption(

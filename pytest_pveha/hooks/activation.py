@@ -9,6 +9,7 @@ import pytest
 from pytest_pveha import events, extensions
 from pytest_pveha.errors import PvehaError
 from pytest_pveha.hooks import fixtures, released_fixtures
+from pytest_pveha.hooks.html_title import HtmlTitle
 from pytest_pveha.hooks.interruptions import Interruptions
 from pytest_pveha.hooks.outcomes import Outcomes
 from pytest_pveha.hooks.progress import Progress
@@ -17,6 +18,7 @@ from pytest_pveha.hooks.session import RunSession
 from pytest_pveha.hooks.terminal_prompt import Prompt
 from pytest_pveha.hooks.unsafe_plugins import refuse_unsafe_plugins
 from pytest_pveha.inventory import load
+from pytest_pveha.planning.codes import check_levels
 from pytest_pveha.planning.preview import only_plans
 from pytest_pveha.selection.suite_test import INVENTORY
 
@@ -32,6 +34,7 @@ def activate(config: pytest.Config, path: Path | None) -> None:
         try:
             inventory = load(config.invocation_params.dir / path.expanduser())
             extensions.load()
+            check_levels(inventory)
         except PvehaError as error:
             raise pytest.UsageError(str(error)) from None
         if inventory.simulated and config.getoption("--pveha-real-only"):
@@ -41,6 +44,7 @@ def activate(config: pytest.Config, path: Path | None) -> None:
         if not config.option.collectonly or only_plans(config):
             refuse_unsafe_plugins(config)
         config.stash[INVENTORY] = inventory
+        config.pluginmanager.register(HtmlTitle(inventory), "pveha-html-title")
     progress = Progress(config)
     selected = SelectedTests(config, inventory, progress)
     interruptions = Interruptions(config)

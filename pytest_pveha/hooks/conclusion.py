@@ -25,6 +25,8 @@ UNRECORDED = 8
 """Exit code: the record is incomplete, for its disk is full or read-only."""
 REGRESSION = 9
 """Exit code with ``--pveha-fail-on regression``: accepted, but worse than the earlier run."""
+WARNED = 10
+"""Exit code with ``--pveha-fail-on warning``: accepted, but with a warning."""
 
 
 def conclude(

@@ -238,8 +238,11 @@ class RunSession:
         if dirty or session.exitstatus not in KEPT:
             others_failed = self._outcomes.others_failed or self._selected.not_all_collected
             session.exitstatus = FAILED if others_failed and not dirty else verdict.exit_code
-            if session.exitstatus == 0 and self._config.getoption("--pveha-fail-on") and run_folder.is_regression:
+            fails_on = self._config.getoption("--pveha-fail-on") or ()
+            if session.exitstatus == 0 and "regression" in fails_on and run_folder.is_regression:
                 session.exitstatus = conclusion.REGRESSION
+            if session.exitstatus == 0 and "warning" in fails_on and verdict.warnings:
+                session.exitstatus = conclusion.WARNED
         return verdict
 
     @pytest.hookimpl(tryfirst=True)

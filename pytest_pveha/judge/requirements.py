@@ -8,7 +8,7 @@ result for each, from this run or an earlier one.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Any, Final, Protocol
 
@@ -18,11 +18,14 @@ from pytest_pveha.judge.records import Facts, TestFacts, integer, mapping, strin
 from pytest_pveha.judge.rules import SINCE
 from pytest_pveha.record.rules import UNNUMBERED
 from pytest_pveha.terms import verdicts
-from pytest_pveha.terms.finding import Finding, some
+from pytest_pveha.terms.finding import Finding, in_words, some
 from pytest_pveha.terms.left_out import COVERED
+from pytest_pveha.terms.verdicts import END, GATE
 
 NOT_PROVEN: Final = "not proven"
 NOT_APPLICABLE: Final = "not applicable"
+WARNING: Final = "warning"
+"""The answer if all tests are accepted, and one of them warns."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +42,8 @@ class Requirement:
     """The tests that need a result for each of them."""
     shown_by: str = ""
     """A measure. If any accepted test of the run claims it of a node, that is a result for this node, too."""
+    by_any: bool = False
+    """Whether any of its tests answers it, and so do the checks before the first fault and after the last."""
 
 
 _FENCING = tuple(
@@ -50,6 +55,17 @@ _EACH_GUEST = tuple(
 )
 
 REQUIREMENTS: Final = (
+    Requirement(
+        "ready",
+        "Nothing in the configuration prevents a failover",
+        (
+            "readiness/test_readiness.py",
+            "readiness/test_ceph_readiness.py",
+            "readiness/test_bonds.py",
+            "stretched/test_layout.py",
+        ),
+        by_any=True,
+    ),
     Requirement(
         "fence-paths",
         "Each node can fence every other node",
@@ -68,18 +84,24 @@ REQUIREMENTS: Final = (
         (
             "nodes/test_power_loss.py",
             "nodes/test_hang.py",
+            f"{_GUEST}in_its_turn_after_others",
             "quorum/test_partition.py::test_minority_stops_before_majority_starts",
         ),
     ),
     Requirement(
         "clean-failure",
-        "Guests leave a node before it reboots or shuts down",
-        ("nodes/test_clean_reboot.py", "nodes/test_maintenance.py", "upgrade/test_rolling.py::test_rolling_reboot"),
+        "Guests survive reboots, maintenance and rolling updates",
+        ("nodes/test_clean_reboot.py", "nodes/test_maintenance.py", "upgrade/test_rolling.py"),
     ),
     Requirement(
         "hard-failure",
         "The cluster survives the sudden loss of a node",
         ("nodes/test_power_loss.py", "nodes/test_kernel_crash.py", "nodes/test_hang.py"),
+    ),
+    Requirement(
+        "second-failure",
+        "The cluster survives a second failure during a recovery",
+        ("combined/test_during_recovery.py",),
     ),
     Requirement(
         "network-loss",
@@ -102,14 +124,14 @@ REQUIREMENTS: Final = (
     ),
     Requirement(
         "quorum",
-        "Quorum and the quorum device work",
+        "Only a majority of the votes keeps running",
         (
             "quorum/test_partition.py",
             "quorum/test_pair_cut.py",
             "quorum/test_quorum_loss.py",
-            "quorum/test_qdevice_loss.py",
         ),
     ),
+    Requirement("quorum-device", "The quorum device works", ("quorum/test_qdevice_loss.py",)),
     Requirement(
         "watchdog",
         "Each node's watchdog resets it",
@@ -176,6 +198,8 @@ class Judged(Protocol):
     def verdict(self) -> str: ...
     @property
     def reason(self) -> str: ...
+    @property
+    def findings(self) -> Sequence[Finding]: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -230,7 +254,11 @@ def _answer(
     left_out: Mapping[str, Finding],
 ) -> Answered:
     judged = {test.id: test for path in requirement.tests for test in tests if is_named(path, test.id)}
+    if requirement.by_any:
+        judged |= {test.id: test for test in tests if test.id in (GATE, END)}
     rows = tuple((test.id, test.verdict) for test in judged.values())
+    if requirement.by_any and any(verdict != NOT_APPLICABLE for _, verdict in rows):
+        requirement = replace(requirement, tests=())
     if judged and all(test.verdict == NOT_APPLICABLE for test in judged.values()) and not _absent(requirement, rows):
         return Answered(requirement.id, requirement.question, NOT_APPLICABLE, next(iter(judged.values())).reason, rows)
     findings = [
@@ -247,6 +275,8 @@ def _answer(
             why.code for name, why in left_out.items() if any(is_named(path, name) for path in requirement.tests)
         ]
         return Answered(requirement.id, requirement.question, worst, reason, rows, tuple(sorted(set(lacking))))
+    if warnings := [finding for test in judged.values() for finding in test.findings if not finding.counts]:
+        return Answered(requirement.id, requirement.question, WARNING, in_words(warnings), rows)
     accepted = sum(test.verdict == "accepted" for test in judged.values())
     return Answered(
         requirement.id,

@@ -66,7 +66,7 @@ def verdict_schema() -> dict[str, Any]:
 
 
 def _requirement() -> dict[str, Any]:
-    verdict = {"enum": [*WORST_FIRST, "not applicable"]}
+    verdict = {"enum": [*WORST_FIRST, "not applicable", "warning"]}
     tests = {"type": "array", "items": _object({"id": _TEXT, "verdict": {"enum": [*WORST_FIRST, *UNCOUNTED]}})}
     keys = {"id": _TEXT, "question": _TEXT, "verdict": verdict, "reason": _TEXT, "tests": tests, "left_out": _TEXTS}
     return _object(keys, optional=("left_out",))

@@ -2,13 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from dataclasses import dataclass
-from typing import Final
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
+from typing import Any, Final
 
 from pytest_pveha.report import words
 
-SIGNS: Final = {"accepted": "✓", "rejected": "✗", "inconclusive": "?", "invalid": "∅", "not proven": "–", "dirty": "!"}
+SIGNS: Final = {
+    "warning": "△",
+    "accepted": "✓",
+    "rejected": "✗",
+    "inconclusive": "?",
+    "invalid": "∅",
+    "not proven": "–",
+    "dirty": "!",
+}
 _ANSWERS: Final = {"yes": "accepted", "no": "rejected", "met": "accepted", "not_met": "rejected"}
 _ANSWER_WORDS: Final = {
     "yes": "yes",
@@ -18,7 +26,7 @@ _ANSWER_WORDS: Final = {
     "met": "met",
     "not_met": "not met",
 }
-WORST_FIRST: Final = ("dirty", "rejected", "invalid", "inconclusive", "other", "not-proven", "accepted")
+WORST_FIRST: Final = ("dirty", "rejected", "invalid", "inconclusive", "other", "not-proven", "warning", "accepted")
 """All CSS classes of verdicts."""
 
 
@@ -35,6 +43,13 @@ def badge(verdict: str) -> Badge:
     """Return the verdict's badge; a neutral one if the verdict is unknown."""
     word = words.word(verdict)
     return Badge(verdict, SIGNS.get(word, "·"), word.replace(" ", "-") if word in SIGNS else "other")
+
+
+def of_test(test: Mapping[str, Any]) -> Badge:
+    """Return the badge of a test in verdict.json. An accepted one shows that it has a warning."""
+    if test["verdict"] == "accepted" and test["findings"]:
+        return replace(badge("warning"), text="accepted, warning")
+    return badge(test["verdict"])
 
 
 def answer(said: str) -> Badge:

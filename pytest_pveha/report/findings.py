@@ -12,6 +12,8 @@ from pytest_pveha.judge.endings import HEAL
 from pytest_pveha.report import words
 from pytest_pveha.report.badges import Badge, badge
 from pytest_pveha.report.scenarios import function
+from pytest_pveha.report.warnings import warnings
+from pytest_pveha.terms.finding import some
 from pytest_pveha.terms.left_out import WAIVED
 from pytest_pveha.terms.verdicts import GATE, RUN
 
@@ -26,6 +28,7 @@ _IMPACT: Final = {
 _UNKNOWN: Final = "The run doesn't show how the cluster behaves in this case."
 
 _MOST_QUESTIONS: Final = 3
+_MOST_TEXTS: Final = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,8 +56,8 @@ def findings(verdict: Mapping[str, Any], environment: Mapping[str, Any]) -> list
 
     Args:
         verdict: verdict.json.
-        environment: environment.json; used where present: ``inventory`` (its file), ``guests`` (id → name), and
-            ``findings`` with ``owner`` and ``within`` (seconds).
+        environment: environment.json; used where present: ``inventory_path`` or ``inventory`` (its file),
+            ``guests`` (id → name), and ``findings`` with ``owner`` and ``within`` (seconds).
     """
     policy = environment.get("findings") or {}
     owner, due = str(policy.get("owner") or ""), _due(verdict["finished"], policy.get("within"))
@@ -62,6 +65,7 @@ def findings(verdict: Mapping[str, Any], environment: Mapping[str, Any]) -> list
         *_site(verdict, owner, due),
         *_gate(verdict, owner, due),
         *_tests(verdict, environment, owner, due),
+        *_warnings(verdict, environment, owner),
     ]
     return sorted(found, key=lambda finding: ("high", "medium", "low").index(finding.severity))
 
@@ -90,6 +94,8 @@ def _gate(verdict: Mapping[str, Any], owner: str, due: str) -> Iterator[Problem]
     refused = verdict["gate"]["verdict"] not in ("accepted", "not applicable")
     impact = "The site is not fit to be tested, so nothing was broken." if refused else _UNKNOWN
     for finding in (found for test in verdict["tests"] if test["id"] == GATE for found in test["findings"]):
+        if finding["level"] == "warning":
+            continue
         word, title, saw = finding["verdict"], words.capital(finding["headline"]), finding["details"]
         yield Problem(_SEVERITY.get(word, "low"), badge(word), title, saw, impact, _remedy(finding), owner, due)
 
@@ -116,7 +122,24 @@ def _tests(verdict: Mapping[str, Any], environment: Mapping[str, Any], owner: st
             waiver.get("owner") or owner,
             waiver.get("until") or due,
             tuple(test["id"] for test in tests),
-            _command(tests, str(environment.get("inventory") or "")),
+            _command(tests, str(environment.get("inventory_path") or environment.get("inventory") or "")),
+        )
+
+
+def _warnings(verdict: Mapping[str, Any], environment: Mapping[str, Any], owner: str) -> Iterator[Problem]:
+    """Yield the warnings. They have no due date."""
+    for one in warnings(verdict, environment.get("guests") or {}):
+        yield Problem(
+            "low",
+            badge("warning"),
+            f"Warning: {one.code}",
+            some(one.texts, _MOST_TEXTS),
+            "This is advice, or an inference that may be wrong. It doesn't change the verdict.",
+            one.remedy and words.sentence(one.remedy),
+            owner,
+            "",
+            one.tests,
+            f"pveha explain {shlex.quote(one.code)}",
         )
 
 
@@ -125,7 +148,8 @@ def _impact(word: str, tests: set[str], verdict: Mapping[str, Any]) -> str:
     open_questions = [
         f"“{row['question']}”"
         for row in verdict.get("requirements") or []
-        if row["verdict"] not in ("accepted", "not applicable") and any(test["id"] in tests for test in row["tests"])
+        if row["verdict"] not in ("accepted", "warning", "not applicable")
+        and any(test["id"] in tests for test in row["tests"])
     ]
     text = _IMPACT.get(word, _UNKNOWN)
     if not open_questions:
@@ -139,7 +163,7 @@ def _command(tests: Sequence[Mapping[str, Any]], inventory: str) -> str:
     names = dict.fromkeys(function(test["id"]).rpartition("::")[2] for test in tests)
     if not inventory or not all(name.isidentifier() for name in names):
         return ""
-    return shlex.join(["pytest", "--inventory", inventory, "-m", "destructive", "-k", " or ".join(names)])
+    return shlex.join(["pveha", "run", inventory, "-m", "destructive or readiness", "-k", " or ".join(names)])
 
 
 def _due(finished: str | None, within: object) -> str:

@@ -20,6 +20,7 @@ from markupsafe import Markup
 
 from pytest_pveha.evidence.manifest import AUTHORITY, TIMESTAMP, UNLISTED
 from pytest_pveha.evidence.sshsig import NAMESPACE
+from pytest_pveha.judge.recorded import written
 from pytest_pveha.judge.timeline import TestTimeline
 from pytest_pveha.report import compared, controls, coverage, scenarios, words
 from pytest_pveha.report.badges import answer, badge
@@ -28,6 +29,7 @@ from pytest_pveha.report.first_screen import bar, trend
 from pytest_pveha.report.glossary import GLOSSARY
 from pytest_pveha.report.single_test import details, has_details
 from pytest_pveha.report.summary import summarise
+from pytest_pveha.report.warnings import warnings
 from pytest_pveha.terms import durations
 from pytest_pveha.terms.verdicts import GATE, RUN, UNCOUNTED
 
@@ -116,7 +118,9 @@ class _Page:
             "tests": [
                 details(anchors[test["id"]], test, self._timelines.get(test["id"]), self._names) for test in detailed
             ],
-            "opened": [each["anchors"][0] for each in found if each["anchors"]][:_MOST_OPEN],
+            "opened": [
+                each["anchors"][0] for each in found if each["anchors"] and each["finding"].badge.css != "warning"
+            ][:_MOST_OPEN],
             "without_details": len(ran) - len(detailed),
             "untested": self._untested(tests, ran),
             "repaired": self._repaired(tests),
@@ -125,6 +129,7 @@ class _Page:
             "coverage": self._coverage(),
             "facts": self._facts(),
             "gate": self._gate(),
+            "levels": verdict["levels"],
             "left": self._left(),
             "glossary": GLOSSARY,
             "signer": self._environment.get("signer"),
@@ -247,12 +252,13 @@ class _Page:
 
     def _gate(self) -> dict[str, Any]:
         gate = self._verdict["gate"]
+        warned = {one.code for one in warnings(self._verdict, {}) if GATE in one.tests}
         return {
             "verdict": badge(gate["verdict"]),
             "checks": [
                 {
                     "title": check.get("title", check.get("id", "")),
-                    "badge": answer(str(check.get("answer", ""))),
+                    "badge": badge("warning") if _only_warns(check, warned) else answer(str(check.get("answer", ""))),
                     "saw": str(check.get("saw", "")),
                     "advice": check.get("advice", "") if check.get("answer") != "yes" else "",
                 }
@@ -264,6 +270,11 @@ class _Page:
         """Return how the site was left. An old verdict doesn't say it, which counts as not compared."""
         left = self._verdict.get("left") or {"compared": False, "differences": [], "surroundings": []}
         return {**left, "badge": answer(("no" if left["differences"] else "yes") if left["compared"] else "cant_tell")}
+
+
+def _only_warns(check: Mapping[str, Any], warned: set[str]) -> bool:
+    codes = {finding.code for finding in written(check)}
+    return bool(codes) and codes <= warned
 
 
 def _some(names: Mapping[str, Any] | Sequence[str]) -> str:

@@ -12,7 +12,7 @@ PROPERTY = "pveha.verdict"
 
 
 def properties(test: Mapping[str, Any], *, simulated: bool) -> list[tuple[str, str]]:
-    """Return a test case's properties: its verdict, whether the site was simulated, and all measured values."""
+    """Return a test case's properties: its verdict, whether the site was simulated, its values and findings."""
     test = words.clean(test)
     values = [
         (
@@ -21,11 +21,14 @@ def properties(test: Mapping[str, Any], *, simulated: bool) -> list[tuple[str, s
         )
         for claim in test["claims"]
     ]
+    values += [(f"pveha.{finding['level']}.{finding['code']}", words.told(finding)) for finding in test["findings"]]
     return [(PROPERTY, test["verdict"]), ("pveha.simulated", "true" if simulated else "false"), *values]
 
 
 def message(test: Mapping[str, Any]) -> str:
-    """Return the line for a failure, error or skip: the verdict and its reason."""
+    """Return the line for a failure, error or skip: the verdict, its reason, and what to do first."""
     test = words.clean(test)
     reason = " ".join(str(test["reason"] or "").split())
-    return f"{test['verdict']}: {reason}" if reason else str(test["verdict"])
+    said = f"{test['verdict']}: {reason}" if reason else str(test["verdict"])
+    remedy = (words.cause(test) or {}).get("remedy")
+    return f"{words.sentence(said)} {words.sentence(words.capital(remedy))}" if remedy else said

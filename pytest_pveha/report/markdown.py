@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from pytest_pveha.report.summary import Summary
+from pytest_pveha.report.summary import Open, Summary
 
 
 def page(summary: Summary) -> str:
@@ -34,6 +34,7 @@ def _lines(summary: Summary) -> Iterator[str]:
         ("Change ticket", summary.ticket),
         ("Run", summary.run),
         ("Site afterwards", summary.afterwards),
+        ("Levels changed by the inventory", "; ".join(summary.changed_levels)),
         ("Signature", summary.signature),
     )
     yield from (f"- {name}: {_text(value)}" for name, value in facts if value)
@@ -50,9 +51,14 @@ def _lines(summary: Summary) -> Iterator[str]:
             for figure in summary.headlines
         ],
     )
-    if summary.open:
-        yield from ("", "## What failed or is not proven, and what to do", "")
-        yield from (f"- {_text(str(row))}" for row in summary.open)
+    lists = {
+        "What failed or is not proven, and what to do": summary.failed,
+        "Warnings": [Open(f"{one.in_short} ({one.code})", one.remedy) for one in summary.warnings],
+        "Not covered by this run": summary.gaps,
+    }
+    for title, rows in lists.items():
+        if rows:
+            yield from ("", f"## {title}", "", *(f"- {_text(str(row))}" for row in rows))
     yield from _table(
         "The owner's questions",
         ("question", "answer"),

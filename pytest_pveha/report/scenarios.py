@@ -16,7 +16,7 @@ from markupsafe import Markup
 
 from pytest_pveha.judge.timeline import ChartedFault, TestTimeline
 from pytest_pveha.report import margins, svg, words
-from pytest_pveha.report.badges import WORST_FIRST, Badge, badge, worst
+from pytest_pveha.report.badges import WORST_FIRST, Badge, of_test, worst
 from pytest_pveha.terms import figures
 
 OPTIONS: Final = 60
@@ -53,6 +53,8 @@ class TestRow:
     margin: Margin | None
     css: str
     """The classes by which the filter finds it."""
+    name: str
+    """The short name; the title is the test's promise."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,7 +139,7 @@ def table(
                 len(group) - len(runs),
             )
         )
-    verdicts = {shown.css: shown for shown in (badge(test["verdict"]) for test in tests)}
+    verdicts = {shown.css: shown for shown in (of_test(test) for test in tests)}
     return Table(
         tuple(scenarios),
         tuple(Option(f"v-{css}", shown.text) for css, shown in verdicts.items()),
@@ -160,7 +162,7 @@ def _run(
     names: Mapping[str, str],
     classes: Mapping[str, str],
 ) -> TestRow:
-    verdict = badge(test["verdict"])
+    verdict = of_test(test)
     concerned = dict.fromkeys((*_nodes(broken), *(claim["subject"] for claim in test["claims"]), *_hit(broken)))
     css = [f"v-{verdict.css}", *(classes[name] for name in concerned if name in classes)]
     return TestRow(
@@ -173,6 +175,7 @@ def _run(
         verdict,
         _margin(margins.tightest(test["claims"]), names),
         " ".join(css),
+        words.capital(words.scenario(test["id"])),
     )
 
 
@@ -225,7 +228,7 @@ def _guests(tests: Sequence[Mapping[str, Any]]) -> tuple[list[str], int]:
 def _badness(test: Mapping[str, Any]) -> tuple[int, tuple[int, float]]:
     """Return a sort key that is greatest for the worst test, or else for the one with the tightest margin."""
     claim = margins.tightest(test["claims"])
-    rank = {"accepted": 0, "not-proven": 1, "rejected": 3, "dirty": 4}.get(badge(test["verdict"]).css, 2)
+    rank = {"accepted": 0, "warning": 1, "not-proven": 1, "rejected": 3, "dirty": 4}.get(of_test(test).css, 2)
     return rank, (0, -1.0) if claim is None else margins.strain(claim)
 
 

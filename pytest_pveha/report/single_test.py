@@ -51,14 +51,14 @@ class _Test:
         test, timeline = self._test, self._timeline
         claims = margins.worst(test["claims"], _MOST_ROWS)
         outages = self._outages()
-        accepted = words.word(test["verdict"]) == "accepted"
+        accepted = words.word(test["verdict"]) == "accepted" and not test["findings"]
         reason = words.named(test["reason"], self._names)
         return {
             "anchor": self._anchor,
             "id": test["id"],
             "title": test["title"] or test["id"],
             "role": words.role(test["id"]),
-            "verdict": badges.badge(test["verdict"]),
+            "verdict": badges.of_test(test),
             "reason": f"All {len(test['claims'])} claims hold." if accepted else reason,
             "roles": words.clean(timeline.roles) if timeline else [],
             "repaired": test.get("repaired") or [],

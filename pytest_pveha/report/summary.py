@@ -13,10 +13,15 @@ from pytest_pveha.judge.rules import RULES
 from pytest_pveha.judge.verdict import NOT_RUN
 from pytest_pveha.report import words
 from pytest_pveha.report.compared import Since, day, since
+from pytest_pveha.report.warnings import Warned, warnings
 from pytest_pveha.terms import durations, left_out
 from pytest_pveha.terms.figures import figure, objective
 from pytest_pveha.terms.verdicts import GATE, RUN, UNCOUNTED, WORST_FIRST
 
+NOT_COVERED: Final = "not covered"
+_ANSWERS: Final = (*WORST_FIRST[:-1], "warning", "accepted", NOT_COVERED, "not applicable")
+"""The order of the owner's questions."""
+_FINE: Final = ("accepted", "not applicable")
 _MOST_CAUSES: Final = 3
 _LOOK_IT_UP: Final = "Read in the report what it found"
 """The remedy of a user's own check or measure that names none."""
@@ -46,7 +51,7 @@ class Open:
     todo: str
 
     def __str__(self) -> str:
-        return f"{words.sentence(self.what)} {words.sentence(words.capital(self.todo))}"
+        return " ".join(words.sentence(text) for text in (self.what, words.capital(self.todo)) if text)
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,13 +111,19 @@ class Summary:
     ticket: str
     afterwards: str
     """How the run left the site."""
+    changed_levels: tuple[str, ...]
+    """The codes whose level the inventory has changed, with its reasons."""
     signature: str
     """Who should have signed the evidence. The report is written before the seal, so it can't vouch for it."""
     sentence: str
     """Explains the verdict by its causes."""
-    open: tuple[Open, ...]
-    """What isn't proven, most important first."""
+    failed: tuple[Open, ...]
+    """What keeps the run from being accepted, most important first."""
+    warnings: tuple[Warned, ...]
+    gaps: tuple[Open, ...]
+    """What the run didn't try to prove."""
     questions: tuple[OwnerQuestion, ...]
+    """The worst first."""
     headlines: tuple[KeyFigure, ...]
     repaired: tuple[str, ...]
     """What the run repaired, since the cluster didn't."""
@@ -127,12 +138,14 @@ def summarise(verdict: Mapping[str, Any], environment: Mapping[str, Any], most: 
         verdict: verdict.json.
         environment: environment.json; shown where present: ``operator``, ``ticket``, ``signer``, ``guests``
             (id → name) and ``comparison`` (with an earlier run).
-        most: how many lines ``open`` may have.
+        most: how many lines ``failed`` and ``gaps`` may have together.
     """
     verdict, environment = words.clean(verdict), words.clean(environment)
     names: dict[str, str] = environment.get("guests") or {}
     took = words.between(verdict["started"], verdict["finished"])
     tests = [test for test in verdict["tests"] if test["verdict"] not in UNCOUNTED]
+    warned = tuple(warnings(verdict, names))
+    failed = _at_most(most, list(_failed(verdict, tests, names)))
     return Summary(
         verdict=verdict["verdict"],
         simulated=verdict["simulated"],
@@ -143,18 +156,36 @@ def summarise(verdict: Mapping[str, Any], environment: Mapping[str, Any], most: 
         operator=environment.get("operator") or "",
         ticket=environment.get("ticket") or "",
         afterwards=_afterwards(verdict),
+        changed_levels=tuple(f"{row['code']} ({row['level']}): {row['reason']}" for row in verdict["levels"]),
         signature=f"expected from {environment['signer']}" if environment.get("signer") else "none",
-        sentence=words.sentence(_sentence(verdict, tests, names)),
-        open=_at_most(most, list(_open(verdict, tests, names))),
-        questions=tuple(
-            OwnerQuestion(row["question"], row["verdict"], row["reason"]) for row in verdict.get("requirements") or ()
-        ),
+        sentence=words.sentence(_sentence(verdict, tests, names)) + _besides(verdict, len(warned)),
+        failed=failed,
+        warnings=warned,
+        gaps=_at_most(max(1, most - len(failed)), list(_gaps(verdict, tests))),
+        questions=tuple(sorted(map(_question, verdict["requirements"]), key=lambda row: _ANSWERS.index(row.verdict))),
         headlines=tuple(
             _with_past(figure, environment.get("comparison") or {}) for figure in _headlines(verdict, tests, names)
         ),
         repaired=tuple(dict.fromkeys(repair for test in tests for repair in test.get("repaired") or ())),
         since=since(environment.get("comparison")),
     )
+
+
+def _question(row: Mapping[str, Any]) -> OwnerQuestion:
+    """Return the question. If it is open only because other runs must answer it, that is no mark against this one."""
+    outside = row["verdict"] == "not proven" and all(test["verdict"] in _FINE for test in row["tests"])
+    return OwnerQuestion(row["question"], NOT_COVERED if outside else row["verdict"], row["reason"])
+
+
+def _besides(verdict: Mapping[str, Any], warned: int) -> str:
+    """Return the sentences after the verdict's causes: how many warnings there are, and how much is covered."""
+    told = [f" There {'is 1 warning' if warned == 1 else f'are {warned} warnings'}."] * bool(warned)
+    asked = [_question(row).verdict for row in verdict["requirements"] if row["verdict"] != "not applicable"]
+    if words.word(verdict["verdict"]) == "accepted" and NOT_COVERED in asked:
+        told.append(
+            f" This run fully covers {len(asked) - asked.count(NOT_COVERED)} of the owner's {len(asked)} questions."
+        )
+    return "".join(told)
 
 
 def _afterwards(verdict: Mapping[str, Any]) -> str:
@@ -232,7 +263,7 @@ def _causes(tests: Iterable[Mapping[str, Any]], verdict: str, names: Mapping[str
     causes = []
     for group in groups.values():
         shown = _worst([found for test, first in group for found in test["findings"] if _same(found, first)])
-        text = words.short(words.named(words.told(shown), names, with_ids=False))
+        text = words.short(words.named(words.told(shown), names, with_ids=False), 240)
         scenarios = tuple(dict.fromkeys(words.scenario(test["id"]) for test, _ in group))
         causes.append(Cause(text, len(group), scenarios, shown["remedy"] or _LOOK_IT_UP))
     return sorted(causes, key=lambda cause: -cause.tests)
@@ -258,14 +289,16 @@ def _at_most(most: int, found: list[Open]) -> tuple[Open, ...]:
     """Return the first lines. If there are too many, the last one says how many more there are."""
     if len(found) <= most:
         return tuple(found)
+    if most == 1:
+        return (replace(found[0], todo=f"{found[0].todo}. The report has {len(found) - 1} more"),)
     return (
         *found[: most - 1],
         Open(f"{len(found) - most + 1} more open points", "See the findings and what was not tested"),
     )
 
 
-def _open(verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]], names: Mapping[str, str]) -> Iterator[Open]:
-    """Yield what the run doesn't prove, most important first, with what to do about it."""
+def _failed(verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]], names: Mapping[str, str]) -> Iterator[Open]:
+    """Yield what keeps the run from being accepted, most important first, with what to do about it."""
     if words.word(verdict["verdict"]) == "dirty":
         yield Open(
             _not_as_found(verdict, [cause.text for cause in _causes(tests, "dirty", names)]),
@@ -278,12 +311,18 @@ def _open(verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]], names:
     for word in WORST_FIRST[1:-1]:
         for cause in _causes(finished, word, names):
             first, *others = cause.scenarios
-            where = f"“{first}”{f' and {len(others)} more' if others else ''}"
-            yield Open(f"In {where}, {_tests(cause.tests)} {word}: {cause.text}", cause.remedy)
+            where = words.capital(first) + (
+                f" and {cause.tests - 1} more" if others else f", {cause.tests} tests" * (cause.tests > 1)
+            )
+            yield Open(f"{where} ({word}): {cause.text}", cause.remedy)
     if unfinished:
         fields = (words.cause(unfinished[0]) or {})["fields"]
         why = words.named(fields.get("why") or fields.get("message") or "", names, with_ids=False)
         yield Open(f"{_tests(len(unfinished))} did not run to the end: {words.short(why)}", "Run again")
+
+
+def _gaps(verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]]) -> Iterator[Open]:
+    """Yield what the run didn't try to prove, most important first, with how to prove it."""
     judged = {test["id"] for test in tests}
     rest = [item for item in verdict["not_proven"] if item["id"] not in judged and item["id"] != RUN]
     missing = Counter((item["reason"], item["finding"]["remedy"]) for item in rest if _is_not_selected(item))
@@ -347,7 +386,7 @@ def _headlines(
         never = coverage["of"] - coverage["proven"]
         yield KeyFigure(
             "Coverage, earlier runs included",
-            "accepted" if coverage["proven"] == coverage["of"] else "not proven",
+            "accepted" if coverage["proven"] == coverage["of"] else NOT_COVERED,
             f"{coverage['proven']} of {coverage['of']}",
             about=f"{never or 'all'} combination{'s' * (never != 1)} of fault and target",
             value=coverage["proven"],
@@ -404,7 +443,7 @@ def _slowest(name: str, measure: str, tests: Sequence[Mapping[str, Any]], names:
     ended_early = measure in _RECOVERY and any(_ended_early(test) for test in tests)
     if not claims:
         why = "a test ended before it could measure it" if ended_early else "no test of this run measured it"
-        return KeyFigure(name, "inconclusive" if ended_early else "not proven", "not measured", about=why)
+        return KeyFigure(name, "inconclusive" if ended_early else NOT_COVERED, "not measured", about=why)
     ((worst, count),) = words.worst(claims)
     subject = names.get(worst["subject"], worst["subject"])
     about = subject if count == 1 else f"{subject}, the worst of {count}"
@@ -438,7 +477,7 @@ def _lost_or_twice(tests: Sequence[Mapping[str, Any]], names: Mapping[str, str])
         ]
         return KeyFigure(name, "rejected", str(len(lost | twice)), about=words.short("; ".join(about)))
     if not recovered or not placed:
-        return KeyFigure(name, "not proven", "not measured", about="no test of this run measured both")
+        return KeyFigure(name, NOT_COVERED, "not measured", about="no test of this run measured both")
     unknown = any(claim["low"] is None or claim["high"] is None for claim in (*recovered, *placed))
     if unknown or any(_ended_early(test) for test in tests):
         return KeyFigure(name, "inconclusive", "none seen", about="not every test could tell")

@@ -8,18 +8,19 @@ from typing import Any
 from pytest_pveha.record.journal import BY_OTHERS, Line
 from pytest_pveha.record.open_runs import open_faults
 from pytest_pveha.report import coverage, words
-from pytest_pveha.report.summary import summarise
+from pytest_pveha.report.summary import Open, summarise
 from pytest_pveha.terms import durations, figures
 from pytest_pveha.terms.verdicts import GATE, RUN, UNCOUNTED
 
 _COLUMN = 13
 _SHOWN = 5
 _OPEN = 8
+_WARNINGS = 8
 _REPAIRED = 3
 
 
 def summary_lines(verdict: Mapping[str, Any], environment: Mapping[str, Any] | None = None) -> list[str]:
-    """Return a run in 3 to 15 lines: what failed or isn't proven, what the run repaired, and last the verdict.
+    """Return a run on one screen: failures, warnings, gaps, repairs, and last the verdict.
 
     Args:
         environment: environment.json, for the guests' names and the comparison with an earlier run.
@@ -27,8 +28,17 @@ def summary_lines(verdict: Mapping[str, Any], environment: Mapping[str, Any] | N
     short = summarise(verdict, environment or {}, most=_OPEN)
     about = [f"run {short.run}", short.date, short.took, short.ticket and f"change ticket {short.ticket}"]
     lines = [f"{short.site}{_simulated(verdict)}: {', '.join(part for part in about if part)}"]
-    if short.open:
-        lines += ["failed or not proven, and what to do:", *(f"  {item}" for item in short.open)]
+    if short.failed:
+        lines += ["failed or not proven, and what to do:", *(f"  {item}" for item in short.failed)]
+    if short.warnings:
+        lines.append("warnings (they don't change the verdict; `pveha explain CODE` says more):")
+        lines += [f"  [{one.code}] {Open(one.in_short, one.remedy)}" for one in short.warnings[:_WARNINGS]]
+    if more := short.warnings[_WARNINGS:]:
+        lines.append(f"  and in the report: {words.short(', '.join(one.code for one in more))}")
+    if short.gaps:
+        lines += ["not covered by this run:", *(f"  {item}" for item in short.gaps)]
+    if short.changed_levels:
+        lines.append(f"levels changed by the inventory: {words.short('; '.join(short.changed_levels), 300)}")
     if short.repaired:
         lines.append(f"repaired by the run: {_each_kind(short.repaired)}")
     rows = (verdict.get("left") or {}).get("surroundings") or ()
@@ -131,6 +141,8 @@ def _test(test: Mapping[str, Any]) -> Iterator[str]:
     yield _row(test["verdict"], f"{test['title']}{f' [{role}]' if role else ''}")
     if test["verdict"] != "accepted" and test["reason"]:
         yield _row("", test["reason"])
+    for finding in [finding for finding in test["findings"] if finding["level"] == "warning"][:_SHOWN]:
+        yield _row("", f"warning: {words.told(finding)}")
     missed = [claim for claim in test["claims"] if claim["verdict"] != "accepted"]
     for claim in missed[:_SHOWN]:
         yield _row("", f"{claim['verdict']}: {_claim(claim)}")

@@ -143,14 +143,18 @@ def without_numbers(text: str) -> str:
 
 
 def scenario(test_id: str) -> str:
-    """Return the name of the test's function in words: ``power loss of one node``."""
-    return test_id.partition("[")[0].rpartition("::")[2].removeprefix("test_").replace("_", " ")
+    """Return the test's short name, which is its function's name in words: ``power loss of one node``."""
+    file, _, function = test_id.partition("[")[0].rpartition("::")
+    name = " ".join(_SPELLED.get(part, part) for part in function.removeprefix("test_").split("_"))
+    return f"guest {name}" if file.endswith("guests/test_each_guest.py") else name
 
 
 def role(test_id: str) -> str:
     """Return the id's part in brackets, which tells tests with the same title apart: ``crm-master``."""
     return test_id.split("[", 1)[1].removesuffix("]") if "[" in test_id else ""
 
+
+_SPELLED = {"ceph": "Ceph", **{word.lower(): word for word in ("BMC", "DR", "HA", "LRM", "OSD")}}
 
 _RANKED = frozenset({"accepted", "inconclusive", "rejected"})
 

@@ -157,6 +157,7 @@ class RunFolder:
             "controller": platform.node(),
             "packages": {name: _version(name) for name in _PACKAGES},
             "inventory": self._inventory.path.name,
+            "inventory_path": str(self._inventory.path),
             "inventory_sha256": self._inventory.sha256,
             "cluster": run.found.cluster,
             "nodes": sorted(run.found.nodes),
@@ -181,7 +182,7 @@ class RunFolder:
             UsageError: the command line names one that doesn't exist, or forbids what it asks for.
         """
         wanted = self._config.getoption("--pveha-baseline")
-        if wanted == NONE and self._config.getoption("--pveha-fail-on"):
+        if wanted == NONE and "regression" in (self._config.getoption("--pveha-fail-on") or ()):
             raise UsageError("--pveha-fail-on regression needs an earlier run; leave out --pveha-baseline none")
         self._baseline = choose(self.root / self._inventory.name, history.entries, wanted)
 

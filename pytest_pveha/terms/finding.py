@@ -129,6 +129,16 @@ class Code:
         """Whether a site may raise or lower its level."""
         return self.level in ("fail", "warning") and not self.verdict and not self.ends_test
 
+    @property
+    def meaning(self) -> str:
+        """The headline with a capital word in place of each field."""
+        return _placeholders(self.headline)
+
+    @property
+    def advice(self) -> str:
+        """The same of the remedy."""
+        return _placeholders(self.remedy)
+
     def __call__(self, subject: str = "", details: str = "", /, **fields: Any) -> Finding:
         return self.shown_as({}, subject, details, fields)
 
@@ -183,6 +193,10 @@ def carried_by(error: BaseException) -> tuple[Finding, ...]:
     """Return the findings that ``carrying`` gave the error."""
     found = vars(error).get("findings")
     return tuple(one for one in found if isinstance(one, Finding)) if isinstance(found, tuple) else ()
+
+
+def _placeholders(template: str) -> str:
+    return "".join(text + (name or "").upper() for text, name, _, _ in Formatter().parse(template))
 
 
 class _Words(Formatter):

@@ -4,13 +4,17 @@ from __future__ import annotations
 
 from typing import Any
 
+import report_samples as samples
+
 from pytest_pveha.judge.timeline import ChartedAnswers, ChartedFault, Expectation, ProbeTimeline, TestTimeline
+from pytest_pveha.terms import left_out
 
 Run = tuple[dict[str, Any], list[TestTimeline], dict[str, Any]]
 """verdict.json, the timelines and environment.json."""
 
 FAULTS = ("power-cut", "kernel-crash", "partition", "maintenance", "ceph-network-cut")
 PHASES = (("fault", 0.0), ("membership lost", 2.1), ("fence", 66.7), ("application", 157.5), ("quorum whole", 401.9))
+_ACCEPTED = {"verdict": "accepted", "reason": "all hold", "findings": []}
 ROLES = ("crm-master", "other-1")
 
 
@@ -37,7 +41,8 @@ def made_run(*, scenarios: int = 23, guests: int = 6) -> Run:
         "verdict": "rejected",
         "scope": "one-per-role",
         "gate": {"verdict": "accepted", "checks": [_check(number) for number in range(31)]},
-        "not_proven": [{"id": "lost_writes", "reason": "none of the guests it is about is made for tests"}],
+        "not_proven": [samples.unproven("lost_writes", samples.found("no guest is a canary", "not proven"))],
+        "levels": [],
         "tests": tests,
         "requirements": [
             {
@@ -45,6 +50,7 @@ def made_run(*, scenarios: int = 23, guests: int = 6) -> Run:
                 "question": "Guests survive a storage outage or a failover to a replica",
                 "verdict": "not proven",
                 "reason": "storage/test_shared_storage.py::test_the_server_is_no_single_point_of_failure: not selected",
+                "left_out": [],
                 "tests": judged[number * 2 : number * 2 + 9],
             }
             for number in range(18)
@@ -96,8 +102,7 @@ def _node_test(number: int, role: str, guests: list[str], *, slow: bool) -> tupl
     test = {
         "id": ident,
         "title": title,
-        "verdict": "rejected" if slow else "accepted",
-        "reason": "recovery_time of vm:101 is 312 s (310.9 to 313.2), objective at most 300 s" if slow else "all hold",
+        **(samples.ended(samples.missed(_claim(guests[0], 312.0))) if slow else _ACCEPTED),
         "repaired": [f"vm:101 was on pve2, so it was moved to {node}"],
         "claims": [
             *(_claim(guest, back) for guest, back in zip(guests, backs, strict=True)),
@@ -130,8 +135,7 @@ def _guest_test(guest: str) -> dict[str, Any]:
     return {
         "id": f"suites/guests/test_each_guest.py::test_killed[{guest}]",
         "title": "When a guest's process is killed, HA restarts it on the same node within its RTO.",
-        "verdict": "accepted",
-        "reason": "all hold",
+        **_ACCEPTED,
         "repaired": [],
         "claims": [_claim(guest, 21.4)],
         "phases": [],
@@ -142,8 +146,7 @@ def _left_out(number: int) -> dict[str, Any]:
     return {
         "id": f"suites/stretched/test_rooms.py::test_room_{number}",
         "title": f"When room {number} is lost, the other one runs all guests.",
-        "verdict": "not applicable",
-        "reason": f"it needs {2 + number % 12} rooms, and in the inventory each node has its own, or none",
+        **samples.ended(left_out.NOT_APPLICABLE(why=f"it needs {2 + number % 12} rooms, and the inventory has none")),
         "repaired": [],
         "claims": [],
         "phases": [],

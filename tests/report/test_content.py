@@ -5,12 +5,15 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+import report_samples as samples
 from made_runs import made_run
 
+from pytest_pveha.judge.registry import MEASURES
 from pytest_pveha.report import margins, scenarios
 from pytest_pveha.report.findings import Problem, findings
 from pytest_pveha.report.html import render
-from pytest_pveha.terms import durations, figures
+from pytest_pveha.terms import durations, figures, left_out
+from pytest_pveha.terms.finding import Code
 
 
 def claim(value: float | None, objective: float | None, **more: Any) -> dict[str, Any]:
@@ -40,32 +43,6 @@ def test_durations_are_as_precise_as_people_read_them(seconds: float, text: str)
     assert durations.duration(seconds) == text
 
 
-@pytest.mark.parametrize(
-    ("reason", "text"),
-    [
-        (
-            "backup_age of vm:101 is 21614.5 s (21614 to 21615), objective at most 7200 s",
-            "mail (vm:101): backup age 6 h (± 0.5 s), objective at most 2 h",
-        ),
-        ("collateral_resets of cluster is 1, objective none", "other nodes reset 1, none allowed"),
-        ("late recoveries of vm:7 is 1, objective none", "vm:7 recovered too late"),
-        ("relapses of vm:101 is 3, objective none: why", "mail (vm:101) relapsed: why"),
-        ("forgotten writes of vm:7 is 12, objective none", "vm:7 lost 12 of its writes"),
-        ("write_stall of vm:7 could not be measured: why", "vm:7: write stall could not be measured: why"),
-        ("downtime of vm:7 is 100 to 200 s", "vm:7: downtime 100.0 s to 3 min 20 s"),
-        (
-            "fenced: not within 300 s; 300 services, token 3.125 s",
-            "fenced: not within 5 min; 300 services, token 3.125 s",
-        ),
-        ("away for 3620 s, and its RTO is 3600 s", "away for 3620 s, and its RTO is 3600 s"),
-        ("back after 746.9 s; away for 746.8 s", "back after 12 min 27 s; away for 12 min 27 s"),
-    ],
-)
-def test_reasons_get_readable_units(reason: str, text: str) -> None:
-    """Long durations and the names of measures change; short ones stay, and rounding hides no difference."""
-    assert figures.readable(reason, {"vm:101": "mail"}) == text
-
-
 def test_a_miss_is_not_rounded_to_its_objective() -> None:
     """A value just past its objective is shown in seconds."""
     assert figures.statement(claim(300.4, 300, verdict="rejected")) == "300.4 s, objective at most 5 min"
@@ -76,13 +53,12 @@ def test_an_error_is_rounded_up() -> None:
     assert figures.error(claim(30.5, 60, low=30.26, high=30.74)) == "± 0.3 s"
 
 
-def test_no_part_of_the_page_has_the_judges_raw_reason() -> None:
-    """Findings, the owner's questions and a test's details all show the readable form."""
+def test_every_part_of_the_page_names_guests() -> None:
+    """Findings, the owner's questions and a test's details all have the name beside the id."""
     verdict, timelines, environment = made_run(scenarios=4)
-    verdict["requirements"][0]["reason"] = verdict["tests"][6]["reason"]
+    reason = verdict["requirements"][0]["reason"] = verdict["tests"][6]["reason"]
     page = render(verdict, timelines, environment)
-    assert "recovery_time" not in page
-    assert page.count("(vm:101): recovery time 5 min 12 s (± 1.2 s)") == 3
+    assert page.count(reason.replace("vm:101", "registry.internal.example.org (vm:101)")) == 3
 
 
 def test_the_tightest_margin_is_the_one_nearest_to_its_objective() -> None:
@@ -126,18 +102,18 @@ def test_a_finding_says_who_does_what_until_when() -> None:
     """Severity, observation, impact with the open questions, remedy, and owner and day from the inventory."""
     (finding,) = found()
     assert finding.severity == "high"
-    assert finding.observation == (
-        "registry.internal.example.org (vm:101): recovery time 5 min 12 s (± 1.2 s), objective at most 5 min"
-    )
+    assert finding.observation.startswith("registry.internal.example.org (vm:101) ")
+    assert finding.remedy == f"{MEASURES['recovery_time'].remedy}."
     assert "Not met: “Guests survive a storage outage" in finding.impact
-    assert finding.command == "pytest --inventory made-up.yml -m destructive -k test_loss_of_kind_3"
+    assert finding.command == "pveha run made-up.yml -m 'destructive or readiness' -k test_loss_of_kind_3"
     assert (finding.owner, finding.due) == ("platform team", "2026-02-01")
 
 
 def test_a_waived_test_is_its_owners_finding() -> None:
     """A waiver has its own owner and end, which are those of the finding."""
     verdict, _, _ = made_run(scenarios=1)
-    waived = {**verdict["tests"][0], "verdict": "waived", "reason": "new BMCs (come soon) (Jo Doe, until 2026-03-31)"}
+    why = left_out.WAIVED(why="new BMCs (come soon)", owner="Jo Doe", until="2026-03-31")
+    waived = {**verdict["tests"][0], **samples.ended(why)}
     (finding,) = found(tests=[waived])
     assert (finding.severity, finding.observation) == ("low", "new BMCs (come soon)")
     assert (finding.owner, finding.due) == ("Jo Doe", "2026-03-31")
@@ -146,13 +122,17 @@ def test_a_waived_test_is_its_owners_finding() -> None:
 def test_one_cause_is_one_finding() -> None:
     """Tests with the same reason but for its numbers share a finding, and what the site lacks comes first."""
     tests = [
-        {**test, "verdict": "not proven", "reason": f"pve{number} did not answer"}
+        {**test, **samples.ended(samples.found(f"pve{number} did not answer", "not proven"))}
         for number, test in enumerate(made_run()[0]["tests"][:3])
     ]
-    check = {"title": "Quorate", "answer": "no", "saw": "1 of 3 votes", "advice": "start corosync"}
-    gate = {"verdict": "rejected", "checks": [check]}
-    first, second = found(tests=tests, gate=gate)
-    assert (first.title, first.observation, first.remedy) == ("Quorate", "1 of 3 votes", "start corosync")
+    unready = Code("quorate", "the cluster has no quorum", "start corosync")("", "1 of 3 votes")
+    tests.append({**tests[0], "id": "gate", **samples.ended(unready)})
+    first, second = found(tests=tests, gate={"verdict": "rejected", "checks": []})
+    assert (first.title, first.observation, first.remedy) == (
+        "The cluster has no quorum",
+        "1 of 3 votes",
+        "Start corosync.",
+    )
     assert second.title == "3 tests are not proven for the same reason"
     (dirty,) = found(tests=[], left={"compared": True, "differences": ["pve1: off"], "surroundings": []})
     assert (dirty.severity, dirty.observation) == ("high", "pve1: off")
@@ -162,7 +142,9 @@ def test_a_cause_has_one_finding_and_one_open_test() -> None:
     """Tests that failed first for the same reason share a finding, whatever followed. One of them is open."""
     verdict, timelines, environment = made_run(scenarios=4)
     slow, other = verdict["tests"][6:8]
-    other |= {"verdict": "rejected", "reason": f"{slow['reason'].replace('312', '312.5')}; and 1 more"}
+    other |= samples.ended(
+        samples.missed({**slow["claims"][0], "subject": "vm:102", "value": 400.0}), samples.found("more")
+    )
     (finding,) = findings(verdict, environment)
     assert (finding.title, finding.tests) == (f"Rejected: {slow['title']}", (slow["id"], other["id"]))
     assert render(verdict, timelines, environment).count('<details class="test" open>') == 1
@@ -176,7 +158,7 @@ def test_what_the_run_repaired_is_told() -> None:
 def test_what_does_not_apply_has_a_line_for_each_reason() -> None:
     """Thirty-four tests that don't apply for twelve reasons take twelve lines."""
     page = render(*made_run())
-    assert page.count("rooms, and in the inventory each node has its own, or none") == 12
+    assert page.count("rooms, and the inventory has none") == 12
 
 
 def test_of_many_guests_the_worst_are_shown_and_the_others_counted() -> None:

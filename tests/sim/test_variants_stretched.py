@@ -28,9 +28,7 @@ def test_people_follow_the_runbook(here: whole_run.Place) -> None:
     outcome = whole_run.run(inventory, here, suites=suite)
     test = outcome.test("other-room")
     assert (test["verdict"], outcome.exit_code) == ("accepted", 0), outcome.output
-    assert (
-        "unconfirmed_steps of cluster is 0, objective none (decide 79.2 s (78.5 to 80); release-101" in test["reason"]
-    )
+    assert "decide 79.2 s (78.5 to 80); release-101" in test["reason"]
     lost = {claim["subject"]: claim["high"] for claim in test["claims"] if claim["measure"] == "lost_span"}
     assert lost.keys() == {"vm:101", "vm:102"}
     assert all(0 < seconds < 15 * 60 + 30 for seconds in lost.values())  # the jobs run every quarter of an hour

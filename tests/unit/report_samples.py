@@ -5,7 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
+from pytest_pveha.judge.registry import MEASURES
 from pytest_pveha.judge.timeline import ChartedAnswers, Expectation, ProbeTimeline, TestTimeline
+from pytest_pveha.terms import figures, left_out
+from pytest_pveha.terms.finding import Code, Finding, in_words, literal
 
 GUESTS = {101: "db-1", 102: "db-2", 103: "web-1", 104: "web-2", 105: "mail", 106: "registry.internal.example.org"}
 TITLE = "A node that loses power is fenced, and its guests answer again from a surviving node."
@@ -44,6 +47,33 @@ def claim(
     }
 
 
+def found(text: str, verdict: str = "rejected", code: str = "something", remedy: str = "Look") -> Finding:
+    """A finding with that headline, which gives a test that verdict."""
+    return Code(code, literal(text), remedy, "fail" if verdict in ("rejected", "dirty") else "unknown", verdict)()
+
+
+def missed(claim: dict[str, Any]) -> Finding:
+    """The finding of a rejected claim."""
+    shown = {"value": figures.figure(claim), "objective": figures.objective(claim)}
+    return MEASURES[claim["measure"]].code(claim["measure"]).shown_as(shown, claim["subject"], "", claim)
+
+
+def ended(*findings: Finding) -> dict[str, Any]:
+    """The keys of a test with these findings. The first one gives its verdict."""
+    verdict = findings[0].verdict if findings[0].counts else "accepted"
+    return {"verdict": verdict, "reason": in_words(findings), "findings": [one.to_json() for one in findings]}
+
+
+def unproven(name: str, why: Finding) -> dict[str, Any]:
+    """A row of ``not_proven``."""
+    return {"id": name, "reason": why.text, "finding": why.to_json()}
+
+
+def not_selected(name: str, why: Finding) -> dict[str, Any]:
+    """Such a row for a test that was left out."""
+    return unproven(name, replace(why, headline=f"not selected: {why.headline}"))
+
+
 def segment(start: float, end: float, answer: str) -> ChartedAnswers:
     """A stretch of equal answers."""
     return ChartedAnswers(
@@ -71,16 +101,11 @@ def one_test(role: str, *, slow: str = "accepted") -> tuple[dict[str, Any], Test
     blink = (segment(-9.9, 40.5, "good"), segment(40.5, 46.5, "unknown"), segment(46.5, 390.0, "good"))
     probes.append(ProbeTimeline("node:pve3", "node:pve3", "ssh", blink))
     claims.append(claim("cluster", 0, 0, 0, "accepted", measure="collateral_resets", unit="count", objective=0))
-    reason = {
-        "accepted": "every claim holds: recovery_time of vm:101 is 133.1 s (132 to 134.3), objective at most 240 s",
-        "rejected": "recovery_time of vm:104 is 262.4 s (261.3 to 263.6), objective at most 240 s; recovery_time of "
-        "vm:105 is more than 600 s (its end was not seen), objective at most 240 s",
-    }[slow]
+    findings = [missed(each) for each in claims if each["verdict"] == "rejected"]
     test = {
         "id": ident,
         "title": TITLE,
-        "verdict": slow,
-        "reason": reason,
+        **(ended(*findings) if findings else {"verdict": "accepted", "reason": "every claim holds", "findings": []}),
         "claims": claims,
         "phases": [
             {"name": name, "start": at, "low": at - 0.4, "high": at + 0.5, "source": source}
@@ -120,14 +145,14 @@ def run(*, rejected: bool = False, simulated: bool = True) -> tuple[dict[str, An
         "title": "The site is healthy before anything is broken",
         "verdict": "accepted",
         "reason": "all 2 readiness checks found the site ready",
+        "findings": [],
         "claims": [],
         "phases": [],
     }
     ceph = {
         "id": "suites/storage/test_osd_loss.py",
         "title": "A lost OSD costs no acknowledged write.",
-        "verdict": "not applicable",
-        "reason": "the inventory has no ceph block",
+        **ended(left_out.NOT_APPLICABLE(why="the inventory has no ceph block")),
         "claims": [],
         "phases": [],
     }
@@ -163,17 +188,19 @@ def run(*, rejected: bool = False, simulated: bool = True) -> tuple[dict[str, An
                 ],
             },
             "not_proven": [
-                {
-                    "id": "suites/nodes/test_power_loss.py::test_power_loss[other-2]",
-                    "reason": "not selected: left out by the scope one-per-role",
-                },
+                not_selected(
+                    "suites/nodes/test_power_loss.py::test_power_loss[other-2]",
+                    left_out.OUTSIDE_SCOPE(scope="one-per-role"),
+                ),
             ],
             "tests": [gate, *(test for test, _ in tests), ceph],
+            "levels": [],
             "requirements": [
                 {
                     "id": "hard-failure",
                     "question": "The cluster survives the sudden loss of a node",
                     "verdict": "rejected" if rejected else "accepted",
+                    "left_out": [],
                     "reason": "2 tests accepted, none worse",
                     "tests": [{"id": test["id"], "verdict": test["verdict"]} for test, _ in tests],
                 },
@@ -183,6 +210,7 @@ def run(*, rejected: bool = False, simulated: bool = True) -> tuple[dict[str, An
                     "verdict": "not proven",
                     "reason": "backup/test_restore.py was not part of this run",
                     "tests": [],
+                    "left_out": [],
                 },
             ],
             "coverage": {

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 from journal_builder import TEST, accepted_run, chained
 
+from pytest_pveha.cli.named_tests import suite_tests
 from pytest_pveha.judge.records import Facts, FaultRecord, FencePathRecord, TestFacts
 from pytest_pveha.judge.requirements import REQUIREMENTS, Answered, Requirement, answers, is_named
 from pytest_pveha.judge.rules import SINCE
@@ -18,7 +19,7 @@ from pytest_pveha.judge.verdict import judge
 from pytest_pveha.record.journal import Line
 from pytest_pveha.record.rules import RULES
 from pytest_pveha.terms import left_out
-from pytest_pveha.terms.finding import Code
+from pytest_pveha.terms.finding import Code, Finding
 
 SUITES = File(__file__).parents[3] / "suites"
 
@@ -51,6 +52,7 @@ class Had:
     id: str
     verdict: str
     reason: str = "so it was"
+    findings: tuple[Finding, ...] = ()
 
 
 ONE = "suites/a/test_x.py::test_one"
@@ -239,3 +241,22 @@ def test_the_answers_come_from_the_journal_alone() -> None:
     assert rows["hard-failure"].tests == ((TEST, "accepted"),)
     assert rows["hard-failure"].verdict == "not proven"  # a crash and a hang were not in it
     assert rows["watchdog"].tests == ()
+
+
+def test_every_test_of_the_suites_answers_a_question() -> None:
+    """Otherwise a run could fail without a failed question."""
+    tests = [f"suites/{name.partition('suites/')[2]}" for name in suite_tests()]
+    paths = {path for one in REQUIREMENTS for path in one.tests}
+    assert [test for test in tests if not any(is_named(path, test) for path in paths)] == []
+
+
+def test_a_warning_is_no_yes() -> None:
+    """A test that only warns of a missing runbook is accepted, but the question about the runbook is not."""
+    warning = Code("runbook", "there is no runbook", "Write one", "warning")()
+    assert asked(WHOLE, Had(ONE, "accepted", findings=(warning,))).verdict == "warning"
+
+
+@pytest.mark.parametrize("verdict", ["accepted", "rejected"])
+def test_the_gate_answers_whether_the_site_is_ready(verdict: str) -> None:
+    (ready,) = (one for one in REQUIREMENTS if one.id == "ready")
+    assert (asked(ready).verdict, asked(ready, Had("gate", verdict)).verdict) == ("not proven", verdict)

@@ -77,9 +77,9 @@ def test_a_gate_that_refused_is_told_at_the_top() -> None:
     entries = [entry for entry in changed(accepted_run(), "gate", checks=checks) if entry.test is None]
     _, page = shown(entries)
     text = Page(page).words()
-    assert text.index("Nothing was broken, because the site is not ready: Quorate: 1 of 3.") < text.index(
-        "About this run"
-    )
+    assert text.index(
+        "Nothing was broken, because the site is not ready: the check “Quorate” failed: 1 of 3."
+    ) < text.index("About this run")
     assert "Quorate ✗ no 1 of 3 mend corosync" in text
 
 

@@ -125,7 +125,7 @@ def test_what_matters_comes_first() -> None:
         "Scenarios on the simulated site",
         "Severity high",
         "What was not tested, and why",
-        "left out by the scope one-per-role",
+        "not selected: scope one-per-role",
         "the inventory has no ceph block",
         "Objectives and measurements",
         "How to check this evidence",

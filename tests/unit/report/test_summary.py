@@ -8,12 +8,18 @@ from typing import Any
 import pytest
 import report_samples as samples
 
+from pytest_pveha.judge import endings
 from pytest_pveha.judge.registry import MEASURES
+from pytest_pveha.judge.verdict import NOT_RUN, UNFINISHED
 from pytest_pveha.report import markdown
 from pytest_pveha.report.findings import findings
 from pytest_pveha.report.html import render
 from pytest_pveha.report.summary import KeyFigure, Summary, figures, summarise
 from pytest_pveha.report.terminal import summary_lines
+from pytest_pveha.terms import left_out
+from pytest_pveha.terms.finding import Code
+
+NO_CANARY = samples.found("no canary", "not proven")
 
 
 def summary(verdict: dict[str, Any], **environment: Any) -> Summary:
@@ -26,9 +32,9 @@ def headline(short: Summary, name: str) -> KeyFigure:
     return found
 
 
-def failed(test: dict[str, Any], verdict: str, reason: str) -> None:
-    """Let the test end with that reason, before it could claim anything."""
-    test |= {"verdict": verdict, "reason": reason, "claims": []}
+def failed(test: dict[str, Any], verdict: str, *texts: str) -> None:
+    """Let the test end with these findings, before it could claim anything."""
+    test |= {**samples.ended(*(samples.found(text, verdict) for text in texts)), "claims": []}
 
 
 def test_who_ran_what_when() -> None:
@@ -65,35 +71,51 @@ def test_the_report_does_not_vouch_for_its_own_signature() -> None:
 
 def test_an_accepted_run_says_how_much_of_it_there_was() -> None:
     """The sentence counts the tests that passed and those that were left out."""
-    assert summary(samples.run()[0]).sentence == "Both tests met their objectives; 1 test was left out."
+    assert (
+        summary(samples.run()[0]).sentence
+        == "Both tests met their objectives; 1 test was left out. This run fully covers 1 of the owner's 2 questions."
+    )
 
 
-def test_an_inconclusive_value_is_told_by_its_bounds() -> None:
-    """Its middle would seem to meet the objective."""
-    verdict = samples.run(rejected=True)[0]
-    (test,) = (test for test in verdict["tests"] if test["verdict"] == "rejected")
-    claim = test["claims"][0] | {"value": 230.0, "low": 200.0, "high": 260.0}
-    claim |= {"op": "at_most", "verdict": "inconclusive"}
-    test |= {"verdict": "inconclusive", "claims": [claim], "reason": f"recovery_time of {claim['subject']} is 230 s"}
-    verdict["verdict"] = "inconclusive"
-    assert summary(verdict).sentence.endswith(" 3 min 20 s to 4 min 20 s, objective at most 4 min.")
-
-
-def test_a_rejected_run_names_the_cause_in_words_and_figures() -> None:
-    """The cause is the worst claim of the measure that failed first, with the guest's name and readable units."""
-    short = summary(samples.run(rejected=True)[0])
-    assert short.sentence == "1 of 2 tests failed: recovery time of mail more than 10 min, objective at most 4 min."
-
-
-def test_a_missed_objective_has_its_own_remedy() -> None:
-    """The first screen and the finding have the measure's remedy, unless something else failed first."""
+def test_a_rejected_run_names_the_worst_miss() -> None:
+    """The cause is the worst finding of the measure that failed first, with the guest's name and its own remedy."""
     verdict, _, environment = samples.run(rejected=True)
-    advice = MEASURES["recovery_time"].remedy
-    assert summary(verdict).open[0].todo == advice
-    assert f"{advice}. Then repeat the test." in [finding.remedy for finding in findings(verdict, environment)]
-    (test,) = (test for test in verdict["tests"] if test["verdict"] == "rejected")
-    test["reason"] = f"audit ceph found harm: HEALTH_ERR; {test['reason']}"
-    assert summary(verdict).open[0].todo.startswith("Look up what happened")
+    lost = verdict["tests"][2]["findings"][1]
+    assert summary(verdict).sentence == f"1 of 2 tests failed: {lost['headline'].replace('vm:105', 'mail')}."
+    assert summary(verdict).failed[0].todo == MEASURES["recovery_time"].remedy
+    assert f"{lost['remedy']}." in [finding.remedy for finding in findings(verdict, environment)]
+
+
+def test_warnings_are_shown_everywhere_and_each_once() -> None:
+    """They leave the verdict, and come with code and remedy."""
+    verdict, timelines, environment = samples.run()
+    slow = Code("slow-boot", "{subject} boots slowly", "buy an SSD", "warning")
+    for test in verdict["tests"][1:3]:
+        test |= samples.ended(slow("vm:101"), slow("vm:102"))
+    short = summarise(verdict, environment)
+    assert (short.verdict, short.failed) == ("accepted (simulated)", ())
+    assert [(one.code, one.in_short, one.remedy) for one in short.warnings] == [
+        ("slow-boot", "db-1 (vm:101) boots slowly (and 1 more like it)", "Buy an SSD")
+    ]
+    first_screen = render(verdict, timelines, environment).partition("</header>")[0]
+    for text in (first_screen, markdown.page(short), "\n".join(summary_lines(verdict, environment))):
+        assert (text.count("boots slowly"), "slow-boot" in text, "There is 1 warning." in text) == (1, True, True)
+
+
+def test_a_changed_level_is_shown_with_its_reason() -> None:
+    verdict, timelines, environment = samples.run()
+    verdict["levels"] = [{"code": "relapses", "level": "warning", "reason": "our guests reboot <twice>"}]
+    assert "our guests reboot &lt;twice&gt;" in render(verdict, timelines, environment)
+    assert "our guests reboot <twice>" in "\n".join(summary_lines(verdict, environment))
+
+
+def test_questions_that_failed_come_first_and_others_runs_questions_are_grey() -> None:
+    """A question that the run didn't try to answer is no mark against it."""
+    verdict = samples.run(rejected=True)[0]
+    verdict["requirements"].reverse()
+    assert [row.verdict for row in summary(verdict).questions] == ["rejected", "not covered"]
+    verdict["requirements"][0]["tests"] = [{"id": "x", "verdict": "not proven"}]
+    assert [row.verdict for row in summary(verdict).questions] == ["rejected", "not proven"]
 
 
 def test_every_measure_has_a_remedy() -> None:
@@ -107,53 +129,43 @@ def test_tests_that_fail_for_one_reason_share_a_cause() -> None:
     first, second = verdict["tests"][1:3]
     third = {**second, "id": "suites/x.py::test_x"}
     verdict["tests"].append(third)
-    failed(first, "rejected", "audit ceph found harm: HEALTH_ERR; more")
-    failed(second, "rejected", "node pve1 is fenced: not within 300 s; last seen: vm:101 is frozen; and 2 more")
-    failed(third, "rejected", "node pve2 is fenced: not within 300 s; last seen: vm:102 is frozen")
+    failed(first, "rejected", "Ceph is down", "more")
+    failed(second, "rejected", "pve1 was not fenced, and vm:101 is frozen", "more")
+    failed(third, "rejected", "pve2 was not fenced, and vm:102 is frozen")
     short = summary(verdict)
-    assert [row.what for row in short.open[:2]] == [
-        "In “power loss” and 1 more, 2 tests rejected: node pve1 is fenced: not within 5 min; "
-        "last seen: db-1 is frozen",
-        "In “power loss”, 1 test rejected: audit ceph found harm: HEALTH_ERR",
+    assert [row.what for row in short.failed] == [
+        "Power loss and 1 more (rejected): pve1 was not fenced, and db-1 is frozen",
+        "Power loss (rejected): Ceph is down",
     ]
-    assert short.sentence.startswith("3 of 3 tests failed: node pve1 is fenced: ")
+    assert short.sentence.startswith("3 of 3 tests failed: pve1 was not fenced")
 
 
 def test_a_site_that_was_not_ready_was_not_broken() -> None:
     """If the gate refused, the sentence says that nothing was broken, and why."""
-    check = {"title": "Every node has a watchdog", "answer": "no", "saw": "pve3 has none", "advice": "Load softdog."}
     verdict, _, _ = samples.run()
-    verdict |= {"verdict": "rejected", "gate": {"verdict": "rejected", "checks": [check]}}
-    failed(verdict["tests"][0], "rejected", "the site is not ready: Every node has a watchdog: pve3 has none")
-    for test, reason in zip(
-        verdict["tests"][1:3], ("did not run: the gate refused it", "the gate is shut"), strict=True
-    ):
-        failed(test, "not proven", reason)
-        test["claims"] = []
+    verdict |= {"verdict": "rejected", "gate": {"verdict": "rejected", "checks": []}}
+    verdict["tests"][0] |= samples.ended(samples.found("pve3 has no watchdog", remedy="Load softdog"))
+    for test in verdict["tests"][1:3]:
+        failed(test, "not proven", "the gate is shut")
     short = summary(verdict)
-    assert short.sentence == (
-        "Nothing was broken, because the site is not ready: Every node has a watchdog: pve3 has none."
-    )
-    assert (short.open[0].what, short.open[0].todo) == (
-        "Not ready: Every node has a watchdog: pve3 has none",
-        "Load softdog.",
-    )
+    assert short.sentence == "Nothing was broken, because the site is not ready: pve3 has no watchdog."
+    assert (short.failed[0].what, short.failed[0].todo) == ("Not ready: pve3 has no watchdog", "Load softdog")
 
 
 def test_an_interrupted_run_says_so() -> None:
     """The reason that holds for the whole run explains it, not the tests that didn't run."""
     verdict, _, _ = samples.run()
     verdict["verdict"] = "not proven"
-    failed(verdict["tests"][2], "not proven", "did not run: the run was interrupted")
-    verdict["not_proven"].append({"id": "run", "reason": "the run did not finish: SIGINT"})
-    assert summary(verdict).sentence == "The run did not finish: SIGINT; 1 of 2 tests had ended by then."
+    verdict["tests"][2] |= {**samples.ended(NOT_RUN(why="the run was interrupted")), "claims": []}
+    verdict["not_proven"].append(samples.unproven("run", UNFINISHED(why="SIGINT")))
+    assert summary(verdict).sentence.endswith(": SIGINT; 1 of 2 tests had ended by then.")
 
 
 def test_a_dirty_run_tells_first_what_to_heal() -> None:
     """What was left broken comes before anything else that is open."""
     verdict, _, _ = samples.run(rejected=True)
     verdict["verdict"] = "dirty"
-    first = summary(verdict).open[0]
+    first = summary(verdict).failed[0]
     assert first.what == "The site is not as it was found: HA rule pin: nodes=pve1 → absent"
     assert "pveha heal" in first.todo
 
@@ -161,8 +173,8 @@ def test_a_dirty_run_tells_first_what_to_heal() -> None:
 def test_at_most_five_lines_are_open() -> None:
     """More gaps than five are counted in the last line, not dropped."""
     verdict, _, _ = samples.run()
-    verdict["not_proven"] = [{"id": f"t{n}", "reason": f"not selected: because {n}"} for n in range(9)]
-    found = summary(verdict).open
+    verdict["not_proven"] = [samples.not_selected(f"t{n}", left_out.OUTSIDE_SCOPE(scope=n)) for n in range(9)]
+    found = summary(verdict).gaps
     assert len(found) == 5
     assert found[-1].what == "6 more open points"  # of nine reasons and the coverage, four are shown
 
@@ -170,8 +182,8 @@ def test_at_most_five_lines_are_open() -> None:
 def test_a_covering_run_says_what_it_left_out() -> None:
     """It names the faults that some nodes or guests never met, before lesser gaps."""
     verdict, _, _ = samples.run()
-    verdict |= {"scope": "covering", "not_proven": [{"id": "lost_writes", "reason": "no canary"}]}
-    assert summary(verdict).open[0].what == (
+    verdict |= {"scope": "covering", "not_proven": [samples.unproven("lost_writes", NO_CANARY)]}
+    assert summary(verdict).gaps[0].what == (
         "The scope covering tests each role, not each node and guest. "
         "1 of 2 combinations of fault and target were never proven, for power cut"
     )
@@ -180,15 +192,15 @@ def test_a_covering_run_says_what_it_left_out() -> None:
 def test_tests_of_a_later_night_need_no_other_command() -> None:
     """``--pveha-within`` goes on with them by itself."""
     verdict, _, _ = samples.run()
-    verdict["not_proven"] = [{"id": "x", "reason": "not selected: it does not fit into 8 h; planned for run 2"}]
-    assert summary(verdict).open[0].todo == "Repeat the same command in the next window"
+    verdict["not_proven"] = [samples.not_selected("x", left_out.LATER(within="8 h", number=2))]
+    assert summary(verdict).gaps[0].todo == left_out.LATER.remedy
 
 
 def test_what_only_some_tests_measured_is_marked() -> None:
     """A measure that other tests have a value for is not listed as missing altogether."""
     verdict, _, _ = samples.run()
-    verdict["not_proven"] = [{"id": name, "reason": "no canary"} for name in ("recovery_time", "lost_writes")]
-    assert summary(verdict).open[0].what == "Not measured: recovery time (in some tests), lost writes"
+    verdict["not_proven"] = [samples.unproven(name, NO_CANARY) for name in ("recovery_time", "lost_writes")]
+    assert summary(verdict).gaps[0].what == "Not measured: recovery time (in some tests), lost writes"
 
 
 def test_the_slowest_recovery_counts() -> None:
@@ -226,15 +238,15 @@ def test_what_nobody_measured_is_not_proven() -> None:
     """A figure that no test measured says so, and is never shown as met."""
     short = summary(samples.run()[0])
     for name in ("Restore", "lost or running twice"):
-        assert (headline(short, name).verdict, headline(short, name).figure) == ("not proven", "not measured")
+        assert (headline(short, name).verdict, headline(short, name).figure) == ("not covered", "not measured")
 
 
 def test_the_coverage_counts_what_is_missing() -> None:
-    """Its line reads "not proven: 4 combinations", so the number must be that of the gaps."""
+    """Its line reads "not covered: 4 combinations", so the number must be that of the gaps."""
     verdict, _, _ = samples.run()
     verdict["coverage"]["of"] = 5
     found = headline(summary(verdict), "Coverage")
-    assert (found.figure, found.verdict, found.about) == ("1 of 5", "not proven", "4 combinations of fault and target")
+    assert (found.figure, found.verdict, found.about) == ("1 of 5", "not covered", "4 combinations of fault and target")
 
 
 def test_no_text_can_move_the_cursor() -> None:
@@ -319,7 +331,7 @@ def test_a_dirty_run_without_a_comparison_says_what_was_not_healed() -> None:
     """If the site could not be compared, the reason for the whole run counts."""
     verdict, _, _ = samples.run()
     verdict |= {"verdict": "dirty", "left": {"compared": False, "differences": [], "surroundings": []}}
-    verdict["not_proven"].append({"id": "run", "reason": "power-cut-1 was not healed"})
+    verdict["not_proven"].append(samples.unproven("run", endings.DIRTY(message="power-cut-1 was not healed")))
     assert summary(verdict).sentence == "The site is not as it was found: power-cut-1 was not healed."
 
 
@@ -332,4 +344,4 @@ def test_the_page_for_the_ticket() -> None:
     assert "- Change ticket: CHG-7\n" in text
     assert r"mail\|\<b\>\*x\*" in text
     assert "| The cluster survives the sudden loss of a node | rejected |\n" in text
-    assert "\n- In “power loss”, 1 test rejected: " in text
+    assert "\n- Power loss (rejected): " in text

@@ -13,7 +13,7 @@ import report_samples as samples
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.report import junit, words
 from pytest_pveha.report.terminal import by_hand, detail_lines, summary_lines
-from pytest_pveha.terms import durations, figures
+from pytest_pveha.terms import durations, figures, left_out
 from tests.unit.hooks.test_progress import Screen
 
 
@@ -21,16 +21,16 @@ def test_the_summary_is_short_and_ends_with_the_verdict() -> None:
     """It names the run, the open points and the repairs, and ends with the verdict and its explanation."""
     verdict, _, environment = samples.run(rejected=True)
     verdict["tests"][1]["repaired"] = [*(f"vm:10{n} was moved" for n in range(4)), "pve3 was switched on"]
+    verdict["tests"][2] |= samples.ended(samples.found("vm:105 is lost", remedy="find it"))
     assert summary_lines(verdict, {**environment, "ticket": "CHG-7"}) == [
         "sim-3node (SIMULATED): run 7f3a90c2d1, 2 January 2026, 08:00:00 UTC, 41 min 12 s, change ticket CHG-7",
         "failed or not proven, and what to do:",
-        "  In “power loss”, 1 test rejected: recovery time of mail more than 10 min, objective at most 4 min. Look up "
-        "the longest phase in the test's details: fencing, the guest's start, or its application.",
-        "  1 test not selected: left out by the scope one-per-role. Run them too, without -k and paths.",
+        "  Power loss (rejected): mail is lost. Find it.",
+        "not covered by this run:",
+        "  1 test not selected: scope one-per-role. Run with --pveha-scope all.",
         "  1 of 2 combinations of fault and target were never proven. Run with --pveha-scope all.",
         "repaired by the run: pve3 was switched on; vm:100 was moved (and 3 like it)",
-        "verdict: REJECTED (SIMULATED). 1 of 2 tests failed: recovery time of mail more than 10 min, objective at most "
-        "4 min.",
+        "verdict: REJECTED (SIMULATED). 1 of 2 tests failed: mail is lost.",
     ]
 
 
@@ -42,12 +42,15 @@ def test_the_summary_says_what_colleagues_changed() -> None:
 
 
 def test_a_summary_never_fills_the_screen() -> None:
-    """Hundreds of failures and gaps fit in 15 lines."""
+    """Hundreds of failures, warnings and gaps fit in 24 lines."""
     verdict, _, _ = samples.run(rejected=True)
     failing = {**verdict["tests"][2], "claims": []}
-    verdict["tests"] += [{**failing, "id": f"t{n}", "reason": f"cause {chr(97 + n % 26)}"} for n in range(300)]
-    verdict["not_proven"] += [{"id": f"n{n}", "reason": f"not selected: {n}"} for n in range(300)]
-    assert len(summary_lines(verdict)) <= 15
+    verdict["tests"] += [
+        {**failing, "id": f"t{n}", **samples.ended(samples.found(f"cause {chr(97 + n % 26)}"))} for n in range(300)
+    ]
+    verdict["not_proven"] += [samples.not_selected(f"n{n}", left_out.OUTSIDE_SCOPE(scope=n)) for n in range(300)]
+    verdict["tests"][1]["findings"] = [samples.found("hm", code=f"c{n}").at("warning").to_json() for n in range(300)]
+    assert len(summary_lines(verdict)) <= 24
 
 
 def test_the_progress_line_uses_the_whole_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -155,13 +158,13 @@ def test_a_dirty_site_without_an_active_fault_has_a_first_step() -> None:
 def test_junit_messages_begin_with_the_verdict() -> None:
     """A JUnit message is one line that begins with the verdict's word; the property carries it for machines."""
     test, _ = samples.one_test("other-1", slow="rejected")
-    test["reason"] = "too slow\nby far\x00"
-    assert junit.message(test) == "rejected: too slow by far\\x00"
+    test |= samples.ended(samples.found("too slow\nby far\x00", remedy="hurry"))
+    assert junit.message(test) == "rejected: too slow by far\\x00. Hurry."
     found = dict(junit.properties(test, simulated=True))
     assert found["pveha.verdict"] == "rejected"
     assert found["pveha.simulated"] == "true"
     assert found["pveha.recovery_time.vm:105"] == "more than 600.0 s, objective at most 240 s: rejected"
-    assert junit.message(test | {"reason": None}) == "rejected"
+    assert junit.message(test | {"reason": None, "findings": []}) == "rejected"
 
 
 @pytest.mark.parametrize(
