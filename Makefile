@@ -35,12 +35,7 @@ help:
 	@echo "make clean     without .venv and caches; reports stay"
 
 demo: $(VENV)/run.stamp
-	@rm -f $(VENV)/demo-key $(VENV)/demo-key.pub
-	@$(BIN)/python -c "from pathlib import Path; from pytest_pveha.evidence.sshsig import throwaway_key; \
-	throwaway_key(Path('$(VENV)/demo-key'), 'throw-away key of make demo')"
-	@echo "The evidence is signed with a THROW-AWAY key, made for this run alone: its seal shows that nothing was"
-	@echo "changed since, not who vouches for it. The site is simulated: nothing real is touched, or proven."
-	$(BIN)/pytest --inventory inventories/sim-hyperconverged.yml -m destructive --pveha-signing-key $(VENV)/demo-key
+	$(BIN)/pveha demo
 	@echo "report: file://$(CURDIR)/reports/latest/report.html"
 
 # A test that needs a program which is missing is skipped, and the summary says what to install.

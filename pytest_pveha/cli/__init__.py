@@ -1,4 +1,4 @@
-"""The command ``pveha``, for everything except the run itself, which is ``pytest --inventory FILE``.
+"""The command ``pveha``, for sites, runs and evidence. A run itself is ``pytest --inventory FILE``.
 
 Each command has a module that adds its parser and runs it. Heavy imports stay inside the commands that need them, so
 that ``pveha --help`` is fast.
@@ -20,11 +20,14 @@ from pytest_pveha.cli import (
     approve,
     check,
     compare,
+    demo,
     due,
+    explain,
     heal,
     init,
     judge,
     lease,
+    list_all,
     metrics,
     plan,
     readiness,
@@ -49,14 +52,15 @@ INTERRUPTED = 130
 NOBODY_READS = 141
 """The shell's status for a process that SIGPIPE ended."""
 
-_COMMANDS = (
-    *(init, check, plan, approve, run),
-    *(readiness, due, status, metrics),
-    *(judge, report, compare, verify, timestamp),
-    *(heal, stop, answer, lease),
-    *(soak, sim, simulate, schema),
-)
-"""In the order of ``pveha --help``."""
+_GROUPS = {
+    "every day": (init, check, plan, run, verify),
+    "learn": (demo, list_all, explain),
+    "around a run": (approve, stop, answer, heal, lease),
+    "evidence": (report, compare, judge, timestamp),
+    "many sites": (status, due, readiness, metrics),
+    "rehearse and extend": (simulate, sim, soak, schema),
+}
+"""The commands by task, in the order of ``pveha --help``."""
 
 EXITS = """\
 exit codes:
@@ -70,26 +74,22 @@ exit codes:
 """
 
 
-class _Help(argparse.RawDescriptionHelpFormatter):
-    """Leaves room for the longest command: argparse forgets that the commands' names are indented."""
-
-    def __init__(self, prog: str) -> None:
-        super().__init__(prog)
-        self._action_max_length = len("    timestamp")
-
-
 def parser() -> argparse.ArgumentParser:
     root = argparse.ArgumentParser(
         prog="pveha",
-        description="Manages the sites, runs and evidence of pytest-pveha. "
-        "The run itself is: pytest --inventory FILE -m destructive",
+        usage="pveha [-h] [--version] COMMAND ...",
         epilog=EXITS,
-        formatter_class=_Help,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     root.add_argument("--version", action="version", version=f"pveha {__version__}", help="print the version and end")
-    commands = root.add_subparsers(metavar="COMMAND", required=True)
-    for module in _COMMANDS:
-        module.add(commands)
+    commands = root.add_subparsers(prog="pveha", metavar="COMMAND", required=True, help=argparse.SUPPRESS)
+    lines = ["Proves that a Proxmox VE cluster's high availability works. `pveha COMMAND --help` says more."]
+    for task, modules in _GROUPS.items():
+        for module in modules:
+            module.add(commands)
+        added = commands._choices_actions[-len(modules) :]
+        lines += ["", f"{task}:", *(f"  {command.dest:<11}{command.help}" for command in added)]
+    root.description = "\n".join(lines)
     return root
 
 

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from enum import IntEnum
+from typing import Protocol
 
 from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.faults.network import Partition
 from pytest_pveha.history import History, plain
+from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.selection.suite_test import SuiteTest
 
 
@@ -44,7 +46,16 @@ _WORDS = {
 }
 
 
-def risk(test: SuiteTest) -> Risk:
+class Breaks(Protocol):
+    """A test, as far as its risk depends on it."""
+
+    @property
+    def declared(self) -> Declared | None: ...
+    @property
+    def params(self) -> Mapping[str, object]: ...
+
+
+def risk(test: Breaks) -> Risk:
     """Return what the test takes away."""
     declared = test.declared
     if declared is None:

@@ -31,7 +31,7 @@ def test_version_and_help(shell: Shell) -> None:
     """Both are quick answers on standard output."""
     assert shell.pveha("--version").out == f"pveha {__version__}\n"
     text = shell.pveha("--help").out
-    assert all(f"    {name} " in text for name in commands())
+    assert all(f"  {name} " in text for name in commands())
     assert cli.EXITS in text
 
 
