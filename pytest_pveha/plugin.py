@@ -44,6 +44,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         default=None,
         help="which targets: one-per-role (default on simulated sites), covering (on real ones), one-per-room, or all",
     )
+    group.addoption("--pveha-preset", choices=("quick",), help="only the six classic tests, once each")
     group.addoption("--pveha-within", metavar="TIME", help='as many tests as fit into "8 h"; the next run has the rest')
     group.addoption(
         "--pveha-baseline",

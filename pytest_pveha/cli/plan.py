@@ -30,6 +30,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser.add_argument("-k", metavar="NAMES", help="as pytest's -k")
     parser.add_argument("-v", "--verbose", action="store_true", help="describe each test, also those left out")
     parser.add_argument("--scope", metavar="SCOPE", choices=SCOPES, help="as pytest's --pveha-scope")
+    parser.add_argument("--preset", metavar="PRESET", choices=("quick",), help="as pytest's --pveha-preset")
     parser.add_argument(
         "--json", metavar="FILE", help="write the plan to this file, for pveha approve and for programs"
     )
@@ -57,6 +58,7 @@ def command(options: argparse.Namespace) -> list[str]:
     words = ["--pveha-plan", f"--pveha-inventory={options.inventory.absolute()}", "-m", options.m]
     words += [f"-k={options.k}"] if options.k else []
     words += [f"--pveha-scope={options.scope}"] if options.scope else []
+    words += [f"--pveha-preset={options.preset}"] if options.preset else []
     words += [f"--pveha-plan-json={options.json}"] if options.json else []
     words += ["--pveha-plan-consent"] if options.consent else []
     words += ["--pveha-no-connect"] if options.no_connect else []

@@ -31,7 +31,9 @@ WORST_FIRST: Final[tuple[State, ...]] = ("worse", "watch", "better", "same", "ne
 LEAST: Final = 0.15
 """The least change that counts, as a part of the earlier median."""
 EVENTS: Final = 2
-"""The least number of events of a run that must show a change."""
+"""The least number of events of a run that must show a change, unless it is drastic."""
+DRASTIC: Final = 2.0
+"""One event shows a change if it takes so many times the earlier median, and ``ROUNDS`` longer than any before."""
 
 SITE: Final = (GUEST_START, NODE_BOOT, MIGRATION, RESTORE, CEPH_RECOVERY, LINK_LATENCY)
 """The phases that depend on the site, and not on Proxmox's timers."""
@@ -136,7 +138,8 @@ def _one(of: str, earlier: Sequence[Sample], now: Sequence[Sample]) -> Compared:
     better = sum(2 * row.count(-1) > len(row) for row in votes.values())
     state: State = "same"
     if worse:
-        state = "worse" if worse >= EVENTS else "watch"
+        drastic = any(_is_drastic(sample, known[_key(sample)]) for sample in alike)
+        state = "worse" if worse >= EVENTS or drastic else "watch"
     elif better >= EVENTS:
         state = "better"
     before = statistics.median(_middle(known[_key(sample)]) for sample in alike)
@@ -150,6 +153,13 @@ def _key(sample: Sample) -> tuple[str, str]:
 
 def _middle(samples: Sequence[Sample]) -> float:
     return statistics.median(sample.value for sample in samples)
+
+
+def _is_drastic(sample: Sample, earlier: Sequence[Sample]) -> bool:
+    """Return whether the duration is so much longer that chance doesn't explain it."""
+    if sample.unit != "s" or sample.more_is_better or _direction(sample, earlier) < 1:
+        return False
+    return sample.low >= max(DRASTIC * _middle(earlier), max(row.high for row in earlier) + ROUNDS)
 
 
 def _direction(sample: Sample, earlier: Sequence[Sample]) -> int:

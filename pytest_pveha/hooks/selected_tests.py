@@ -19,9 +19,10 @@ from pytest_pveha.inventory import InventoryFile, parse_duration
 from pytest_pveha.planning.preview import only_plans, seconds_of, to_prove, unconsented
 from pytest_pveha.run.folder import reports
 from pytest_pveha.run.run_plan import Plan
-from pytest_pveha.selection import covering
+from pytest_pveha.selection import covering, preset
 from pytest_pveha.selection.order import in_order, nights
 from pytest_pveha.selection.random_tests import Draw, step_of
+from pytest_pveha.selection.rotation import guests_in_turn
 from pytest_pveha.selection.suite_files import every_test, installed_id
 from pytest_pveha.selection.suite_test import SuiteTest, suite_test, uses_our
 from pytest_pveha.selection.targets import PARAMETRISED, ROLES, left_out, targets
@@ -82,6 +83,10 @@ class SelectedTests:
             return "all"
         return "one-per-role" if self._inventory is not None and self._inventory.simulated else "covering"
 
+    @property
+    def _only_lists(self) -> bool:
+        return bool(self._config.option.collectonly) and not only_plans(self._config)
+
     # --- collecting --------------------------------------------------------------------------------------------
 
     def pytest_generate_tests(self, metafunc: pytest.Metafunc) -> None:
@@ -91,6 +96,12 @@ class SelectedTests:
         # the surplus of the scope covering goes later
         every = self._every_target or (self.scope == "covering" and covering.EVENT in metafunc.fixturenames)
         names = targets(self._inventory, "all" if every else self.scope, roles) if self._inventory else {}
+        if self._inventory is not None and not every and self.scope != "all" and uses_our(metafunc, "guest"):
+            typed = " ".join(
+                [self._config.option.keyword, *(str(word).partition("::")[2] for word in self._config.args)]
+            )
+            history = History() if self._only_lists else self._history
+            names["guest"] = guests_in_turn(self._inventory.model.guests, metafunc.definition.nodeid, history, typed)
         for fixture in PARAMETRISED:
             if uses_our(metafunc, fixture):
                 metafunc.parametrize(fixture, names.get(fixture, []), indirect=True)
@@ -117,6 +128,7 @@ class SelectedTests:
         """Interpret the suite tests before ``-m`` selects among them; afterwards draw the campaign from the rest."""
         self._interpret(config, items)
         result = yield
+        self._keep_preset(items)
         self._leave_out_unprovable(items)
         self._leave_out_surplus(items)
         if self.campaign is not None and self._inventory is not None:
@@ -148,6 +160,14 @@ class SelectedTests:
         ):
             raise pytest.UsageError(f"{ONE_BY_ONE}; take away the mark flaky (it would break the site again)")
 
+    def _keep_preset(self, items: list[pytest.Item]) -> None:
+        """Remove the destructive tests that aren't part of the preset."""
+        if name := self._config.getoption("--pveha-preset"):
+            tests = preset.outside(suite_tests(items))
+            self._later += [test.row(why.OUTSIDE_PRESET(preset=name)) for test in tests]
+            removed = {test.item for test in tests}
+            items[:] = [item for item in items if item not in removed]
+
     def _leave_out_unprovable(self, items: list[pytest.Item]) -> None:
         """Remove the selected tests that the site can't pass for want of redundancy."""
         tests = [test for test in suite_tests(items) if test.unprovable is not None]
@@ -167,7 +187,6 @@ class SelectedTests:
     def _put_in_order(self, items: list[pytest.Item]) -> None:
         """Let the suite tests take each other's places, so that what risks the least comes first."""
         tests = suite_tests(items)
-        only_listed = self._config.option.collectonly and not only_plans(self._config)
         places = {test.item for test in tests}
         if within := self._config.getoption("--pveha-within"):
             fitting = self._fitting(tests, within)
@@ -175,7 +194,7 @@ class SelectedTests:
             for number, night in enumerate(later, start=2):
                 self._later += [test.row(why.LATER(within=within, number=number)) for test in night]
         else:
-            first = in_order(tests, {} if only_listed else self._history.accepted)
+            first = in_order(tests, {} if self._only_lists else self._history.accepted)
         ordered = iter(first)
         mixed = [next(ordered, None) if item in places else item for item in items]
         items[:] = [entry.item if isinstance(entry, SuiteTest) else entry for entry in mixed if entry is not None]

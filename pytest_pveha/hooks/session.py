@@ -148,7 +148,10 @@ class RunSession:
         self._progress.line(f"site {inventory.name}: run {run.id}, evidence in {run.folder}")
         self._progress.line(f"estimate: {self._estimate}")
         self._progress.expect([test.id for test in tests], self._estimate.seconds)
-        if omitted := left_out(inventory, self._selected.scope):
+        omitted = left_out(inventory, self._selected.scope, ("victim", "minority", "node"))
+        if left_out(inventory, self._selected.scope, ("guest",)):
+            omitted.append("all guests but one of each tier (they take turns)")
+        if omitted:
             self._progress.line(f"scope {self._selected.scope} leaves out: {short(', '.join(omitted))}")
 
     def _tell_expired(self, inventory: InventoryFile) -> None:

@@ -19,6 +19,7 @@ NOT_DRAWN: Final = _reason("not-drawn", "not drawn", "Run more scenarios, or all
 NOT_COLLECTED: Final = _reason("not-collected", "it could not be collected", "Correct the file, and run again")
 FILE_SKIPPED: Final = _reason("file-skipped", "it was skipped as a whole", "Give the file what it lacks, and run again")
 OUTSIDE_SCOPE: Final = _reason("outside-scope", "scope {scope}", "Run with --pveha-scope all")
+OUTSIDE_PRESET: Final = _reason("outside-preset", "preset {preset}", "Run without --pveha-preset")
 COVERED: Final = _reason(
     "covered", "other tests take the power from the other nodes (scope covering)", "Run with --pveha-scope all"
 )
@@ -40,7 +41,8 @@ WAIVED: Final = _reason(
 )
 
 NOT_SELECTED: Final = frozenset(
-    code.name for code in (DESELECTED, NOT_DRAWN, NOT_COLLECTED, FILE_SKIPPED, OUTSIDE_SCOPE, LATER, TOO_LONG)
+    code.name
+    for code in (DESELECTED, NOT_DRAWN, NOT_COLLECTED, FILE_SKIPPED, OUTSIDE_SCOPE, OUTSIDE_PRESET, LATER, TOO_LONG)
 )
 """The codes of tests whose absence makes a run partial."""
 

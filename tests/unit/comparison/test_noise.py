@@ -132,3 +132,9 @@ def test_more_earlier_runs_never_make_a_run_worse_by_their_range(before: list[fl
     now = [sample(value, str(number)) for number, value in enumerate(after)]
     earlier = [sample(value, str(number)) for number, value in enumerate(before)]
     assert one([*earlier, *now], now).state == "same"
+
+
+@pytest.mark.parametrize(("seconds", "state"), [(109.0, "worse"), (57.0, "worse"), (45.0, "watch")])
+def test_one_drastic_event_is_a_regression(seconds: float, state: str) -> None:
+    """The preset quick starts a guest only once."""
+    assert one(EARLIER, [sample(seconds)]).state == state

@@ -1,0 +1,32 @@
+"""The preset ``quick``: the six classic tests, once each."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from pytest_pveha.selection.suite_test import SuiteTest
+
+QUICK: Final = (
+    ("test_restored_beside_itself",),
+    ("test_killed_osd_comes_back",),
+    ("test_clean_reboot",),
+    ("test_power_loss_of_one_node",),
+    ("test_failback",),
+    ("test_minority_stops_before_majority_starts", "test_even_split_has_one_winner"),
+)
+"""For each of the six the tests that can be it. The first one that applies to the site is taken."""
+
+
+def outside(tests: Sequence[SuiteTest]) -> list[SuiteTest]:
+    """Return the destructive tests that the preset leaves out. Tests that judge the same event cost no time, and stay.
+
+    Args:
+        tests: the selected ones that apply to the site, each with its targets in the order of the scope.
+    """
+    first: dict[str, SuiteTest] = {}
+    for test in tests:
+        first.setdefault(test.id.partition("[")[0].rpartition("::")[2], test)
+    taken = {next((first[name] for name in names if name in first), None) for names in QUICK}
+    events = {test.event for test in taken if test is not None and test.event}
+    return [test for test in tests if test.declared is not None and test not in taken and test.event not in events]
