@@ -51,7 +51,7 @@ def test(String site, String alarm) {
                 def ended = false
                 try {
                     // aborted or killed, not ended by itself: nobody knows yet whether everything is healed
-                    ended = code in 0..9 || watched('. jenkins/heal.sh') == 0
+                    ended = code in 0..10 || watched('. jenkins/heal.sh') == 0
                 } finally {
                     if (!ended) { // also if the agent is lost, and no step runs there; mail needs none
                         alert(site, alarm)
@@ -104,6 +104,8 @@ def judge(String site, String alarm, String what, int code) {
         unstable("${site}: the ${what} couldn't prove everything")
     } else if (code == 9) {
         unstable("${site}: accepted, but worse than the last accepted run")
+    } else if (code == 10) {
+        error("${site}: accepted, but with a warning")
     } else if (code == 7) {
         alert(site, alarm)
         error("${site}: the site isn't as it was before the ${what}")

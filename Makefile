@@ -30,7 +30,7 @@ help:
 	@echo "make corpus    play the demo, every planted defect and every healthy site again, and store their journals in"
 	@echo "               tests/corpus (twenty minutes); ONLY=NAME plays the defects and sites with that name"
 	@echo "make corpus-results  store today's results of these journals, after a correction of the judge"
-	@echo "make pages     the meanings of the inventory's keys, from the models into docs/reference"
+	@echo "make pages     the catalogue and the meanings of the inventory's keys, from the code into docs/reference"
 	@echo "make lock      the lock files anew from pyproject.toml (needs uv)"
 	@echo "make clean     without .venv and caches; reports stay"
 

@@ -1,4 +1,4 @@
-"""Write the meanings of the inventory's keys into the reference pages: ``make pages``.
+"""Write the catalogue, and the meanings of the inventory's keys in the reference pages: ``make pages``.
 
 A key's meaning stands in the docstring below its field, in ``pytest_pveha/inventory/`` or ``pytest_pveha/drivers/``.
 Everything else on the pages is written by hand, also a link at the end of a meaning.
@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from itertools import groupby
 from pathlib import Path
 
 from pydantic import BaseModel
@@ -17,8 +18,11 @@ from pytest_pveha.inventory import Inventory
 from pytest_pveha.inventory.base import meaning
 from pytest_pveha.inventory.driver import Driver
 from pytest_pveha.inventory.findings import inner_type
+from pytest_pveha.planning import catalogue
+from pytest_pveha.report.words import scenario
 
 REFERENCE = Path(__file__).parent / "reference"
+CATALOGUE = REFERENCE / "catalogue.md"
 PAGES = (REFERENCE / "inventory.md", REFERENCE / "simulator.md")
 ROW = re.compile(r"^\| `([\w.]+)` \| (.*?) \| (.*?) ?\| (.*?) ?\|$")
 
@@ -50,6 +54,29 @@ def updated(page: Path) -> str:
     return "\n".join(lines) + "\n"
 
 
+def catalogue_page() -> str:
+    """Return the text of the catalogue."""
+    lines = [
+        "# Tests and checks",
+        "",
+        "`make pages` writes this page from the suites, and `pveha list` prints the same. A duration is for one node or",
+        "guest; `pveha plan` adds them up for your site. Tests that share a fault take that time only once.",
+    ]
+    for risk, tests in groupby(catalogue.tests(), lambda test: test.risk):
+        lines += ["", f"## Tests that risk {risk}" if risk else "## Tests that only look", ""]
+        lines += ["| test | promise | duration |", "| --- | --- | --- |"]
+        lines += [f"| [{scenario(test.id)}](../../{test.file}) | {test.promise} | {test.takes} |" for test in tests]
+    lines += ["", "## Readiness checks", "", "Those with * also run before the first fault.", ""]
+    lines += ["| code | check | level | promise |", "| --- | --- | --- | --- |"]
+    lines += [
+        f"| `{check.code.name}`{' *' * check.blocks} | {check.short} | {check.level} | {check.title} |"
+        for check in catalogue.checks()
+        if check.ask.__module__.startswith("pytest_pveha.")
+    ]
+    return "\n".join(lines) + "\n"
+
+
 if __name__ == "__main__":
+    CATALOGUE.write_text(catalogue_page(), encoding="utf-8")
     for page in PAGES:
         page.write_text(updated(page), encoding="utf-8")

@@ -38,14 +38,11 @@ def _tests(*, verbose: bool) -> None:
 
     from pytest_pveha.planning import catalogue
     from pytest_pveha.report.words import scenario
-    from pytest_pveha.terms.durations import length
 
     for risk, tests in groupby(catalogue.tests(), lambda test: test.risk):
         say(f"tests that risk {risk}:" if risk else "tests that only look:")
         for test in tests:
-            takes = "seconds" if test.declared is None else length(test.declared.expected)
-            shared = f", shared by the tests of one {test.event.replace('_', ' ')}" if test.event else ""
-            say(f"  {scenario(test.id):<52} {takes}{shared}")
+            say(f"  {scenario(test.id):<44} {test.takes}")
             if verbose:
                 say(f"      {test.id}")
                 say(f"      {test.promise}")
@@ -57,9 +54,9 @@ def _checks(*, verbose: bool) -> None:
 
     say("readiness checks; they only look, and * marks those that also run before the first fault:")
     for check in catalogue.checks():
-        say(f"  {'*' if check.blocks else ' '} {check.code.name:<24} {check.level:<8} {check.title}")
+        say(f"  {'*' if check.blocks else ' '} {check.code.name:<24} {check.level:<8} {check.short}")
         if verbose:
-            say(f"      {check.advice}")
+            say(f"      {check.title}. If not: {check.advice}")
 
 
 def _codes() -> None:

@@ -15,6 +15,7 @@ from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.events import EVENTS
 from pytest_pveha.selection.order import Risk, risk
 from pytest_pveha.selection.suite_files import SUITES
+from pytest_pveha.terms.durations import length
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,6 +31,18 @@ class ListedTest:
     """The fault that it shares with other tests."""
     params: Mapping[str, object] = field(default_factory=dict)
     """The names of its fixtures."""
+
+    @property
+    def file(self) -> str:
+        """Its path from the project's folder."""
+        return self.id.partition("::")[0]
+
+    @property
+    def takes(self) -> str:
+        """How long it takes for one target, in words."""
+        if self.declared is None:
+            return "seconds"
+        return length(self.declared.expected) + (f", shared: {self.event.replace('_', ' ')}" if self.event else "")
 
     @property
     def risk(self) -> Risk:

@@ -10,7 +10,7 @@ from typing import Any, Literal, Union, get_args, get_origin
 
 from pydantic.fields import FieldInfo
 
-from docs.update_tables import PAGES, fields, updated
+from docs.update_tables import CATALOGUE, PAGES, catalogue_page, fields, updated
 from pytest_pveha.inventory import FAULT_KINDS, Inventory, values
 
 REFERENCE = Path(__file__).parents[2] / "docs" / "reference"
@@ -49,6 +49,11 @@ def test_every_block_and_key_is_documented() -> None:
 def test_meanings_are_those_of_the_models() -> None:
     """Each key is explained once, below its field; ``make pages`` writes that into the pages."""
     assert [page.name for page in PAGES if page.read_text(encoding="utf-8") != updated(page)] == []
+
+
+def test_the_catalogue_is_that_of_the_suites() -> None:
+    """``make pages`` writes it."""
+    assert CATALOGUE.read_text(encoding="utf-8") == catalogue_page()
 
 
 def choices(annotation: Any) -> set[str]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shlex
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -103,16 +102,9 @@ def test_make_targets_exist() -> None:
     assert {(page, target) for page, target in asked if target not in targets} == set()
 
 
-def test_make_demo_types_what_the_readme_says() -> None:
-    """The demo is the main job, word for word, with a key to sign with."""
-    typed = "pytest --inventory inventories/sim-hyperconverged.yml -m destructive"
-    assert typed in (ROOT / "README.md").read_text(encoding="utf-8")
+def test_make_demo_is_the_demo_of_an_installation() -> None:
     planned = subprocess.run(["make", "-n", "demo"], cwd=ROOT, check=True, capture_output=True, text=True).stdout
-    (line,) = [each for each in planned.splitlines() if each.startswith(".venv/bin/pytest ")]
-    words = shlex.split(line)
-    assert " ".join(words[:5]) == f".venv/bin/{typed}"
-    assert words[5] == "--pveha-signing-key"
-    assert "THROW-AWAY" in planned
+    assert ".venv/bin/pveha demo" in planned.splitlines()
 
 
 def known(words: list[str]) -> bool:

@@ -11,7 +11,7 @@ import pytest
 
 from pytest_pveha.faults.catalogue import FAULTS, Faults
 from pytest_pveha.hooks import fixtures, released_fixtures
-from pytest_pveha.hooks.conclusion import REGRESSION, UNRECORDED
+from pytest_pveha.hooks.conclusion import REGRESSION, UNRECORDED, WARNED
 from pytest_pveha.inventory import load
 from pytest_pveha.judge.verdict import exit_code
 from pytest_pveha.observe.news import HEADLINES
@@ -171,7 +171,7 @@ def test_every_exit_code_is_documented() -> None:
     """Ours and pytest's: each has a row."""
     table = rows(section("verdicts.md", "## Exit codes of pytest"))
     codes = {int(code) for code in pytest.ExitCode if int(code) <= 5} | {exit_code(verdict) for verdict in WORST_FIRST}
-    codes |= {UNRECORDED, REGRESSION}
+    codes |= {UNRECORDED, REGRESSION, WARNED}
     assert {int(code) for code in table} == codes
 
 
