@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.site import Site
-from pytest_pveha.observe.answer import Answer
+from pytest_pveha.observe.answer import Answer, wrong
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.finding import CODES, Code, Finding, Level, literal
 
@@ -36,7 +36,7 @@ class Check:
     advice: str
     ask: Ask
     blocks: bool = False
-    """Whether any answer but yes blocks every destructive test."""
+    """Whether it is asked before the first fault. Its findings that count refuse faults; warnings never do."""
     after: str = ""
     """The check of the same part, from another file, that runs before this one."""
     again: float = 0.0
@@ -52,6 +52,8 @@ class Check:
     level: Level = "fail"
     code_name: str = ""
     """The name of its code, if another code has the check's name."""
+    short: str = ""
+    """Its name in tables, of two to four words; without one, tables show the title."""
 
     @property
     def code(self) -> Code:
@@ -69,6 +71,7 @@ def check(
     title: str,
     advice: str,
     *,
+    short: str = "",
     headline: str = "",
     level: Level = "fail",
     code: str = "",
@@ -85,10 +88,13 @@ def check(
         name: the check's id in journals and in the ids of tests; unique in its part.
         title: the statement that is true if the answer is yes.
         advice: what to do if it is no.
-        headline: what is wrong then, as a sentence without its capital and full stop.
+        short: its name in tables, of two to four words.
+        headline: what is wrong then, as a sentence without its capital and full stop. It may name ``{subject}`` and
+            fields if the function makes its findings itself, with ``code``.
         level: ``warning`` for advice and inferences.
         code: the name of its findings, if another code has its own name.
-        blocks: any answer but yes blocks every destructive test; otherwise only the readiness suites run the check.
+        blocks: it is asked before the first fault, not only by the readiness suites. A finding that counts refuses the
+            faults that take its subject down, or all faults if it has no subject. A warning refuses nothing.
         about: one of PARTS. The check is skipped on sites without that part.
         after: the check of the same part, from another file, that runs before this one.
         again: seconds in which the check must pass again after each destructive test, if a fault can affect it. It
@@ -101,7 +107,9 @@ def check(
         if name in REGISTERED[about]:
             raise ValueError(f"two readiness checks about {about} are called {name}")
         last = ask if strict_at_end else None
-        made = Check(name, title, advice, ask, blocks, after, again, ask_again, last, None, headline, level, code)
+        made = Check(
+            name, title, advice, ask, blocks, after, again, ask_again, last, None, headline, level, code, short
+        )
         REGISTERED[about][name] = made
         CODES.append(made.code)
         return made
@@ -114,6 +122,7 @@ def check_of_nodes(
     title: str,
     advice: str,
     *,
+    short: str = "",
     headline: str = "",
     level: Level = "fail",
     code: str = "",
@@ -135,6 +144,7 @@ def check_of_nodes(
             name,
             title,
             advice,
+            short=short,
             headline=headline,
             level=level,
             code=code,
@@ -147,6 +157,12 @@ def check_of_nodes(
         return REGISTERED[about][name]
 
     return register
+
+
+def unless(findings: Iterable[Finding], otherwise: Answer) -> Answer:
+    """Return the answer that has these findings, or ``otherwise`` if there are none."""
+    found = list(findings)
+    return wrong(*found) if found else otherwise
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,6 +180,7 @@ class CheckResult:
         return {
             "id": check.name,
             "title": check.title,
+            **({"short": check.short} if check.short else {}),
             "advice": check.advice,
             **self.answer.to_json(check.code, check.title),
         }
