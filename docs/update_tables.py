@@ -59,7 +59,7 @@ def catalogue_page() -> str:
     lines = [
         "# Tests and checks",
         "",
-        "`make pages` writes this page from the suites, and `pveha list` prints the same. A duration is for one node or",
+        "`make pages` writes this page, and `pveha list` prints the same. A duration is for one node or",
         "guest; `pveha plan` adds them up for your site. Tests that share a fault take that time only once.",
     ]
     for risk, tests in groupby(catalogue.tests(), lambda test: test.risk):
