@@ -1,21 +1,27 @@
 """Checks that all nodes run the same versions, and the configured watchdogs.
 
-They don't block other tests: a site may be tested half-way through an update, and with any watchdog.
+They only warn: a site may be tested half-way through an update, and with any watchdog.
 """
 
 from __future__ import annotations
 
 from pytest_pveha.handles import watchdog
 from pytest_pveha.handles.guest import Nodes
-from pytest_pveha.observe.answer import Answer, no, not_there, yes
+from pytest_pveha.observe.answer import Answer, not_there, yes
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.upkeep import same_version
-from pytest_pveha.readiness.check import check, check_of_nodes
+from pytest_pveha.readiness.check import by_subject, check, check_of_nodes, unless
 from pytest_pveha.readiness.placed import Places, wherever_allowed
 
 
 @check_of_nodes(
-    "versions", "Every node runs the same Proxmox VE and kernel", "update and reboot the others", about="nodes"
+    "versions",
+    "Every node runs the same Proxmox VE and kernel",
+    "Finish the update: run `apt update && apt full-upgrade` on the older nodes, and reboot them one by one",
+    short="Same versions",
+    headline="the nodes run different versions of Proxmox VE or the kernel",
+    level="warning",
+    about="nodes",
 )
 def _versions(observer: Observer, nodes: Nodes) -> Answer:
     """Some nodes are compared with one of the others, which were alike before."""
@@ -27,7 +33,10 @@ def _versions(observer: Observer, nodes: Nodes) -> Answer:
 @check_of_nodes(
     "watchdogs",
     "Every node runs the watchdog that it is configured for",
-    "find with `lsmod` there what loaded softdog before watchdog-mux started, then reboot the node",
+    "Find out what loads softdog before watchdog-mux starts (`lsmod`, /etc/modules), remove that, and reboot the node",
+    short="Watchdog driver",
+    headline="{subject} uses the software watchdog instead of the hardware watchdog that is configured",
+    level="warning",
     about="nodes",
 )
 def _watchdogs(observer: Observer, nodes: Nodes) -> Answer:
@@ -37,17 +46,21 @@ def _watchdogs(observer: Observer, nodes: Nodes) -> Answer:
         return not_there()
     found = {node.name: watchdog.running_and_wanted(node, deadline(READ)) for node in nodes}
     wrong = [
-        f"{name} is configured for {wanted} and runs the {runs}"
+        _watchdogs.code(name, f"it is configured for {wanted}", driver=wanted)
         for name, (runs, wanted) in found.items()
         if runs == watchdog.SOFTWARE and wanted != "softdog"
     ]
-    return no("; ".join(wrong)) if wrong else yes("; ".join(f"{name}: {runs}" for name, (runs, _) in found.items()))
+    return unless(wrong, yes("; ".join(f"{name}: {runs}" for name, (runs, _) in found.items())))
 
 
 @check(
     "processors",
-    "HA guests find an equivalent processor wherever they may be live-migrated",
-    "`qm set VMID --cpu x86-64-v2-AES`, or the newest type that all nodes support; it applies after a cold start",
+    "HA guests find an equivalent CPU wherever they may be live-migrated",
+    "Run `qm set VMID --cpu x86-64-v2-AES`, or choose the newest type that all nodes support; it applies after a cold "
+    "start",
+    short="CPU features",
+    headline="{subject} may crash after a live migration to a node with an older CPU",
+    level="warning",
     about="nodes",
 )
 def _processors(observer: Observer) -> Answer:
@@ -72,8 +85,8 @@ def _alike(observer: Observer, may: Places) -> Answer:
             used = able[home] & site.cluster.hardware(sid, home, deadline(READ)).inherited
             for name in sorted(may.get(sid, able.keys()) & able.keys()):
                 if lacking := sorted(used - able[name]):
-                    wrong.append(f"{sid} may use features of {home} that {name} lacks: {', '.join(lacking)}")
-    return no("; ".join(wrong)) if wrong else yes("no HA guest uses processor features that another node lacks")
+                    wrong.append((sid, f"{name} lacks features of {home} ({', '.join(lacking)})"))
+    return unless(by_subject(_processors.code, wrong), yes("no HA guest uses CPU features that another node lacks"))
 
 
 # Copies of the first release's suites import this name.

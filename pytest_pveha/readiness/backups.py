@@ -10,13 +10,45 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.backups import Backup, Backups, unseen
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.handles.pbs import AUDIT, may_restore
-from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, no, wrong, yes
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.readiness.check import Check, check
+from pytest_pveha.readiness.check import Check, by_subject, check, unless
+from pytest_pveha.terms.finding import Finding, define
 
 HOUR = 3600.0
 _RESOLVED = 10.0
 NOT_VERIFIED = "Proxmox VE doesn't verify vzdump files, so only a restore shows that one can be read"
+
+NO_BACKUP = define(
+    "no-backup",
+    "{subject} has no backup",
+    "Add it to a backup job (Datacenter, Backup), and run that job once",
+)
+DAMAGED = define(
+    "backup-damaged",
+    "the newest backup of {subject} failed its verification",
+    "Make a new backup of {subject} now, and check the disks of the backup server",
+)
+UNVERIFIED = define(
+    "backup-verified",
+    "the backup that was restored had never been verified",
+    "Add a verify job to the datastore on the backup server, or switch on “Verify New Snapshots” there",
+    "warning",
+)
+UNVERIFIABLE = define(
+    "backups-unverifiable",
+    "the backups are vzdump files, and only a restore shows that one can be read",
+    "Let the tests restore them regularly (`backup.restore` in the inventory), or use Proxmox Backup Server with a "
+    "verify job",
+    "warning",
+)
+PLACE_UNKNOWN = define(
+    "backup-place-unknown",
+    "we can't tell whether the backups would outlive the cluster",
+    "Make sure that they are stored or copied outside of the cluster. For a backup server, then set "
+    "`backup.pbs.confirmed_outside` in the inventory",
+    "warning",
+)
 
 
 def protected(observer: Observer) -> list[Guest]:
@@ -25,29 +57,34 @@ def protected(observer: Observer) -> list[Guest]:
     return [guest for guest in observer.site.guests if not tiers or guest.tier in tiers]
 
 
-@check("backups-recent", "Every protected guest has a recent backup", "look at the backup jobs' tasks", about="backups")
+@check(
+    "backups-recent",
+    "Every protected guest has a recent backup",
+    "Look for failed or missing runs of the guest's backup job (Datacenter, Backup), then run the job",
+    short="Recent backups",
+    headline="the newest backup of {subject} is {hours:.1f} h old, and the limit is {limit:duration}",
+    about="backups",
+)
 def _recent(observer: Observer) -> Answer:
     backups, newest = _newest(observer)
     now = observer.site.clock.now().utc / 1e9
-    old, missing = [], []
-    for guest in protected(observer):
-        if guest.sid not in newest:
-            missing.append(guest.sid)
-        elif (hours := (now - newest[guest.sid].taken) / HOUR) > backups.block.max_age / HOUR:
-            old.append(f"{guest.sid} {hours:.1f} h")
-    hidden = backups.hidden(missing, observer.site.clock.deadline(READ))
-    absent = [sid for sid in missing if sid not in hidden]
-    if old or absent:
-        return no("; ".join([*(f"no backup of {sid}" for sid in absent), *old]))
-    if hidden:
-        return cant_tell(unseen(hidden))
-    return yes(f"{len(protected(observer))} guests, none older than {backups.block.max_age / HOUR:g} h")
+    limit = backups.block.max_age
+    old = [
+        _recent.code(guest.sid, hours=round(age / HOUR, 1), limit=limit)
+        for guest in protected(observer)
+        if guest.sid in newest and (age := now - newest[guest.sid].taken) > limit
+    ]
+    absent, hidden = _missing(observer, backups, [guest.sid for guest in protected(observer)], newest)
+    good = yes(f"{len(protected(observer))} guests, none older than {limit / HOUR:g} h")
+    return unless([*map(NO_BACKUP, absent), *old], cant_tell(hidden) if hidden else good)
 
 
 @check(
     "backups-whole",
     "The backups of protected guests include every disk",
-    "set `backup=1` on it (a container's mount points are excluded by default)",
+    "Set `backup=1` on the disk (a container's mount points are left out by default)",
+    short="Complete backups",
+    headline="the backups of {subject} leave out a disk",
     about="backups",
 )
 def _whole(observer: Observer) -> Answer:
@@ -61,35 +98,52 @@ def _whole(observer: Observer) -> Answer:
             return cant_tell(f"{guest.sid} is not shown by the API")
         drives = site.cluster.hardware(guest.sid, rows[guest.sid].node, deadline(READ)).drives
         left_out += [
-            f"{guest.sid} {drive.key} ({drive.volume})" for drive in drives if not (drive.backed_up or drive.medium)
+            (guest.sid, f"{drive.key} ({drive.volume})") for drive in drives if not (drive.backed_up or drive.medium)
         ]
-    if left_out:
-        return no(f"left out of every backup: {', '.join(left_out)}")
-    return yes(f"every disk of {len(protected(observer))} guests is included in their backups")
+    good = yes(f"every disk of {len(protected(observer))} guests is included in their backups")
+    return unless(by_subject(_whole.code, left_out), good)
 
 
-@check("backups-verified", "Every protected guest's newest backup was verified", "make a verify job", about="backups")
+@check(
+    "backups-verified",
+    "Every protected guest's newest backup was verified",
+    "Schedule a verify job on the backup server after the backup job, or switch on “Verify New Snapshots” for the "
+    "datastore",
+    short="Verified backups",
+    headline="the newest backup of {subject} hasn't been verified",
+    level="warning",
+    about="backups",
+)
 def _verified(observer: Observer) -> Answer:
     backups, newest = _newest(observer)
     mine = [newest[guest.sid] for guest in protected(observer) if guest.sid in newest]
-    wrong = [
-        f"the newest backup of {backup.sid} "
-        + (f"{backup.verification} its verification" if backup.verification else "was never verified")
-        for backup in mine
-        if backup.verification != "ok" and not backup.is_file
-    ]
-    if wrong:
-        return no("; ".join(wrong))
+    found = [found for backup in mine if not backup.is_file for found in _verification(backup.sid, backup.verification)]
+    if found:
+        return wrong(*found)
     if hidden := _hidden(observer, backups, newest):
         return cant_tell(hidden)
     if not mine:
         return cant_tell("there is no backup of a protected guest")
     if all(backup.is_file for backup in mine):
-        return Answer("not_there", NOT_VERIFIED)
+        return wrong(UNVERIFIABLE())
     return yes(f"the newest backups of {len(mine)} guests were verified")
 
 
-@check("restore-key", "The key of encrypted backups is there", "keep it off the cluster, too", about="backups")
+def _verification(sid: str, state: str | None) -> list[Finding]:
+    """Return what is wrong with a guest whose newest backup has this verification state."""
+    if state == "ok":
+        return []
+    return [DAMAGED(sid) if state == "failed" else _verified.code(sid, f"its state is {state}" if state else "")]
+
+
+@check(
+    "restore-key",
+    "The key of encrypted backups is there",
+    "Put the key back into /etc/pve/priv/storage/STORAGE.enc, and keep a copy outside of the cluster",
+    short="Backup key",
+    headline="the backups are encrypted, and a node lacks the key to restore them",
+    about="backups",
+)
 def _key(observer: Observer) -> Answer:
     backups, newest = _newest(observer)
     if not any(backup.key for backup in newest.values()):
@@ -100,26 +154,35 @@ def _key(observer: Observer) -> Answer:
         node.name for node in observer.site.nodes if not backups.key_on(node, observer.site.clock.deadline(READ))
     ]
     if without:
-        return no(f"backups are encrypted, and there is no key on {', '.join(without)}")
+        return no(f"there is no key on {', '.join(without)}")
     return yes("every node has the key; only the key's owner knows whether a copy exists elsewhere")
 
 
-@check("ha-guests-backed-up", "No HA guest is without a backup", "add it to a backup job", about="backups")
+@check(
+    "ha-guests-backed-up",
+    "No HA guest is without a backup",
+    "Add the guest to a backup job (Datacenter, Backup)",
+    short="HA guests backed up",
+    headline="{subject} is important enough for HA, but has no backup",
+    level="warning",
+    about="backups",
+)
 def _covered(observer: Observer) -> Answer:
     """Every guest that HA manages, in the inventory or not, has a backup."""
     backups, newest = _newest(observer)
     managed = observer.site.cluster.ha_rules(observer.site.clock.deadline(READ)).resources
-    bare = sorted(set(managed) - newest.keys())
-    hidden = backups.hidden(bare, observer.site.clock.deadline(READ))
-    if absent := [sid for sid in bare if sid not in hidden]:
-        return no(f"no backup at all of {', '.join(absent)}")
-    return cant_tell(unseen(hidden)) if hidden else yes(f"{len(managed)} HA guests, each backed up")
+    absent, hidden = _missing(observer, backups, sorted(managed), newest)
+    good = yes(f"{len(managed)} HA guests, each backed up")
+    return unless(map(_covered.code, absent), cant_tell(hidden) if hidden else good)
 
 
 @check(
     "backup-server-outside",
     "The backup server isn't a guest of the cluster that it protects",
-    "move it out",
+    "Move the backup server to a machine of its own, or sync its datastore to a second server outside of the cluster",
+    short="Backup server location",
+    headline="the backup server is a guest of the cluster that it protects, so both may be lost together",
+    level="warning",
     about="backups",
 )
 def outside(observer: Observer) -> Answer:
@@ -129,7 +192,7 @@ def outside(observer: Observer) -> Answer:
     storage = site.backups.storage(deadline(READ))
     if not (server := storage.get("server", "")):
         where = f"storage {site.backups.block.storage} (type {storage.get('type', 'unknown')})"
-        return Answer("not_there", f"{where} names no server, so its files may not outlive the cluster")
+        return wrong(PLACE_UNKNOWN("", f"{where} names no server"))
     guests = site.cluster.guests(deadline(READ))
     named = sorted(sid for sid, row in guests.items() if row.name and row.name == server.partition(".")[0])
     online = site.cluster.membership(deadline(READ)).online
@@ -141,17 +204,13 @@ def outside(observer: Observer) -> Answer:
         seen |= _neighbour(observer, node.name, server)
     inside = sorted({macs[mac] for mac in seen if mac in macs} | set(named))
     if inside:
-        return no(
-            f"the backup server ({server}) is {', '.join(inside)}, a guest of this cluster, so both are lost together"
-        )
+        return no(f"{server} is {', '.join(inside)}")
     if seen:
         return yes(f"the backup server ({server}) isn't a guest of this cluster")
     pbs = site.backups.block.pbs
     if pbs is not None and pbs.confirmed_outside:
         return yes(f"confirmed by {pbs.confirmed_outside}")
-    return cant_tell(
-        f"no node has {server} as a neighbour, so we can't identify it; find out, then set backup.pbs.confirmed_outside"
-    )
+    return wrong(PLACE_UNKNOWN("", f"no node has {server} as a neighbour, so we can't identify it"))
 
 
 def _neighbour(observer: Observer, node: str, server: str) -> set[str]:
@@ -183,9 +242,16 @@ def _newest(observer: Observer) -> tuple[Backups, dict[str, Backup]]:
 
 def _hidden(observer: Observer, backups: Backups, newest: Mapping[str, Backup]) -> str:
     """Return why our token can't see the backups of some protected guests; empty if it sees all."""
-    missing = [guest.sid for guest in protected(observer) if guest.sid not in newest]
+    return _missing(observer, backups, [guest.sid for guest in protected(observer)], newest)[1]
+
+
+def _missing(
+    observer: Observer, backups: Backups, sids: Iterable[str], newest: Mapping[str, Backup]
+) -> tuple[list[str], str]:
+    """Return which of these guests have no backup, and why our token can't see those of others (empty if it can)."""
+    missing = [sid for sid in sids if sid not in newest]
     hidden = backups.hidden(missing, observer.site.clock.deadline(READ))
-    return unseen(hidden) if hidden else ""
+    return [sid for sid in missing if sid not in hidden], unseen(hidden) if hidden else ""
 
 
 def _every(observer: Observer, backups: Backups) -> Iterable[Backup]:
@@ -207,7 +273,10 @@ def _every(observer: Observer, backups: Backups) -> Iterable[Backup]:
 @check(
     "backup-server-agrees",
     "The backup server has the backups that PVE lists, verified and with the right owner",
-    "compare both",
+    "Compare `pvesm list STORAGE` with the datastore's content; correct a wrong owner with `proxmox-backup-client "
+    "change-owner`",
+    short="Backup server's view",
+    headline="the cluster couldn't restore the newest backup of {subject} from the backup server",
     about="backup server",
 )
 def server_agrees(observer: Observer) -> Answer:
@@ -220,23 +289,21 @@ def server_agrees(observer: Observer) -> Answer:
     backups, newest = _newest(observer)
     owner = backups.storage(site.clock.deadline(READ)).get("username", "")
     there = {(copy.sid, copy.taken): copy for copy in site.pbs.snapshots(site.clock.deadline(READ))}
-    missing = [guest.sid for guest in protected(observer) if guest.sid not in newest]
-    hidden = backups.hidden(missing, site.clock.deadline(READ))
-    wrong = [f"no backup of {sid}" for sid in missing if sid not in hidden]
+    absent, hidden = _missing(observer, backups, [guest.sid for guest in protected(observer)], newest)
+    found = [NO_BACKUP(sid) for sid in absent]
     for guest in protected(observer):
         if (mine := newest.get(guest.sid)) is None:
             continue
         snapshot = there.get((mine.sid, mine.taken))
         if snapshot is None:
-            wrong.append(f"{mine.volume} is not in datastore {site.pbs.datastore}")
+            found.append(server_agrees.code(mine.sid, f"{mine.volume} is not in datastore {site.pbs.datastore}"))
             continue
-        if snapshot.verification != "ok":
-            wrong.append(f"{mine.sid}: {snapshot.verification or 'never verified'}")
+        found += _verification(mine.sid, snapshot.verification)
         if owner and not may_restore(owner, snapshot.owner):
-            wrong.append(f"{mine.sid} belongs to {snapshot.owner}, and the cluster uses {owner}")
-    if wrong:
-        return no("; ".join(wrong))
-    return cant_tell(unseen(hidden)) if hidden else yes(f"the newest backups of {len(protected(observer))} guests")
+            found.append(server_agrees.code(mine.sid, f"it belongs to {snapshot.owner}, and the cluster uses {owner}"))
+    if hidden:
+        found.append(server_agrees.code.unknown(hidden))
+    return unless(found, yes(f"the newest backups of {len(protected(observer))} guests"))
 
 
 def verified(guest: Guest) -> Check:
@@ -245,15 +312,16 @@ def verified(guest: Guest) -> Check:
     def ask(observer: Observer) -> Answer:
         backups, newest = _newest(observer)
         if guest.sid not in newest:
-            hidden = backups.hidden([guest.sid], observer.site.clock.deadline(READ))
-            return cant_tell(unseen(hidden)) if hidden else no(f"there is no backup of {guest.sid}")
+            _, hidden = _missing(observer, backups, [guest.sid], newest)
+            return cant_tell(hidden) if hidden else wrong(NO_BACKUP(guest.sid))
         if newest[guest.sid].is_file:
             return Answer("not_there", NOT_VERIFIED)
-        word = newest[guest.sid].verification
-        state = f"{newest[guest.sid].volume}: {word or 'never verified'}"
-        return yes(state) if word == "ok" else no(state)
+        volume, state = newest[guest.sid].volume, newest[guest.sid].verification
+        if state == "ok":
+            return yes(f"{volume}: ok")
+        return wrong((DAMAGED if state == "failed" else UNVERIFIED)(guest.sid, volume))
 
-    return Check("backup-verified", "The newest backup was verified", "make a verify job", ask)
+    return Check.of(UNVERIFIED, "Backup verified", "The newest backup was verified", ask)
 
 
 # Copies of the first release's suites import these names.

@@ -1,22 +1,24 @@
-"""The check that the nodes' BMCs answer. One that hangs after a boot can neither fence its node nor switch it on."""
+"""The check that the nodes' BMCs respond. One that hangs after a boot can neither fence its node nor switch it on."""
 
 from __future__ import annotations
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.guest import Nodes
-from pytest_pveha.observe.answer import Answer, no, yes
+from pytest_pveha.observe.answer import Answer, yes
 from pytest_pveha.observe.identity import BMC
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.readiness.check import check_of_nodes
+from pytest_pveha.readiness.check import check_of_nodes, unless
 
 
 @check_of_nodes(
     "bmcs",
-    "Each node's BMC answers",
-    "check its address and login in the inventory; if it hangs, type `ipmitool mc reset cold` on its node",
+    "Each node's BMC responds",
+    "Check the BMC's address and login in the inventory; if it hangs, run `ipmitool mc reset cold` on its node",
+    short="BMCs respond",
+    headline="the BMC of {subject} doesn't respond, so the node can't be switched off or on remotely",
     about="nodes",
 )
-def _answer(observer: Observer, nodes: Nodes) -> Answer:
+def bmcs_respond(observer: Observer, nodes: Nodes) -> Answer:
     bmcs = {node.name: node.bmc for node in nodes if node.bmc is not None}
     if not bmcs:
         return Answer("not_there", "the inventory names no BMC")
@@ -25,5 +27,5 @@ def _answer(observer: Observer, nodes: Nodes) -> Answer:
         try:
             bmc.power_state(observer.site.clock.deadline(BMC))
         except SiteError as error:
-            silent.append(f"{name}: {error}")
-    return no("; ".join(silent)) if silent else yes(f"the BMCs of {', '.join(bmcs)} answer")
+            silent.append(bmcs_respond.code(name, str(error)))
+    return unless(silent, yes(f"the BMCs of {', '.join(bmcs)} respond"))

@@ -10,24 +10,40 @@ from __future__ import annotations
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles import bonds, corosync
 from pytest_pveha.handles.guest import Nodes
-from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, wrong, yes
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.readiness.check import check, check_of_nodes
+from pytest_pveha.readiness.check import by_subject, check, check_of_nodes, unless
+from pytest_pveha.terms.finding import define
 
 FENCED = 60.0
 """Seconds without quorum after which a node's watchdog resets it (pve-ha-manager, watchdog-mux.c)."""
+
+UNMONITORED = define(
+    "bond-unmonitored",
+    "a bond of {subject} doesn't monitor its links, so it wouldn't switch to another NIC",
+    "Add `bond-miimon 100` to the bond in /etc/network/interfaces on {subject}, then run `ifreload -a`",
+)
+SINGLE = define(
+    "bond-of-one",
+    "a bond of {subject} has only one NIC, so it isn't redundant",
+    "Add a second NIC to the bond's `bond-slaves` in /etc/network/interfaces on {subject}",
+    "warning",
+)
 
 
 @check(
     "bond-members",
     "Every bond has all its members",
-    "plug in what is out; bond-miimon 100",
+    "Look at `cat /proc/net/bonding/*` on the node, and check the NIC's cable, its switch port, and the switch's LACP "
+    "settings",
+    short="Bond members",
+    headline="a bond of {subject} has lost its redundancy",
     about="bonds",
     again=60.0,
 )
 def _lost_links(observer: Observer) -> Answer:
     """Each bond monitors its links, and all its members have a link."""
-    wrong, there = [], []
+    lost, unmonitored, single, there = [], [], [], []
     for node in observer.site.nodes:
         try:
             node_bonds = bonds.bonds(node, observer.site.clock.deadline(READ))
@@ -36,23 +52,28 @@ def _lost_links(observer: Observer) -> Answer:
         for bond in node_bonds:
             there.append(f"{node.name}: {bond.name} ({', '.join(member.name for member in bond.members)})")
             if not bond.watched:
-                wrong.append(f"{node.name}: {bond.name} doesn't monitor its links (MII and ARP intervals are 0)")
+                unmonitored.append((node.name, f"the MII and ARP intervals of {bond.name} are 0"))
             if not bond.partner:
-                wrong.append(f"{node.name}: {bond.name} uses LACP, but the switch doesn't answer")
-            wrong += [
-                f"{node.name}: {member.name} of {bond.name} has {why}"
+                lost.append((node.name, f"{bond.name} uses LACP, but the switch doesn't respond"))
+            lost += [
+                (node.name, f"{member.name} of {bond.name} has {why}")
                 for member in bond.members
                 if (why := bond.idle(member))
             ]
             if len(bond.members) < 2:
-                wrong.append(f"{node.name}: {bond.name} has only one member")
-    if wrong:
-        return no("; ".join(wrong))
-    return yes("; ".join(there) or "no node has a bond")
+                single.append((node.name, bond.name))
+    found = by_subject(_lost_links.code, lost) + by_subject(UNMONITORED, unmonitored) + by_subject(SINGLE, single)
+    return unless(found, yes("; ".join(there) or "no node has a bond"))
 
 
 @check_of_nodes(
-    "lacp-rate", "Bonds notice a silent partner in time", "set bond-lacp-rate fast, on the switch too", about="bonds"
+    "lacp-rate",
+    "Bonds notice a silent partner in time",
+    "Set `bond-lacp-rate fast` in /etc/network/interfaces on the node, and the fast rate on the switch's ports",
+    short="LACP rate",
+    headline="{subject} may be fenced before its bond notices a switch that has stopped forwarding",
+    level="warning",
+    about="bonds",
 )
 def _partners(observer: Observer, nodes: Nodes) -> Answer:
     """Each bond with LACP notices a silent partner before corosync forms a membership without the node."""
@@ -72,17 +93,17 @@ def _partners(observer: Observer, nodes: Nodes) -> Answer:
             elif noticed is None:
                 return cant_tell(f"{node.name}: {bond.name} asks at rate {bond.rate!r}, which we do not know")
             elif noticed >= limit:
-                late.append(f"{node.name}: {bond.name} ({bond.rate})")
+                late.append(
+                    (
+                        node.name,
+                        f"{bond.name} (rate {bond.rate}) needs {noticed:g} s, but corosync drops a node after "
+                        f"{limit:.1f} s, and a node without quorum resets itself after {FENCED:g} s",
+                    )
+                )
             else:
                 negotiated.append(f"{node.name}: {bond.name}")
     if late:
-        slow = bonds.NOTICED["slow"]
-        return no(
-            f"{'; '.join(late)}: a silent partner is noticed after 3 × {slow / 3:g} s = {slow:g} s, and all "
-            f"that the bond sends over that member until then is lost; without a node corosync forms its membership "
-            f"after token {ring.token:g} s + consensus {ring.consensus:g} s = {limit:.1f} s, and a node without quorum "
-            f"is reset after {FENCED:g} s, so it would be fenced {slow - FENCED:g} s before its bond moves over"
-        )
+        return wrong(*by_subject(_partners.code, late))
     if not negotiated:
         return yes(f"no bond negotiates ({bonds.LACP}); others: {', '.join(others) or 'none'}")
     fast = bonds.NOTICED["fast"]

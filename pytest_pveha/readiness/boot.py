@@ -1,6 +1,7 @@
 """Checks that a node's next boot doesn't change it.
 
-Most block destructive tests: an old change takes effect at the first reset, and then a test couldn't heal the node.
+Most are asked before the first fault: an old change takes effect at the first reset, and then a test couldn't heal the
+node. Their findings concern only the faults that take that node down.
 """
 
 from __future__ import annotations
@@ -12,9 +13,10 @@ from pytest_pveha.handles import boot
 from pytest_pveha.handles.card_names import lost_cards
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node
-from pytest_pveha.observe.answer import Answer, no, not_there, yes
+from pytest_pveha.observe.answer import Answer, not_there, yes
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.readiness.check import check_of_nodes
+from pytest_pveha.readiness.check import by_subject, check_of_nodes, unless
+from pytest_pveha.terms.finding import Finding, define
 
 HARDWARE_CLOCK = 60
 """Seconds by which a node's hardware clock may be wrong. A node that boots lives by it until a time server answers:
@@ -23,11 +25,29 @@ Ceph's mons refuse it, and certificates and tickets are not valid yet, or no lon
 ASKED = 30.0
 """Seconds that a node may take to read all its units, or its devices."""
 
+_VITAL = ("pve", "corosync", "watchdog-mux", "networking", "ssh", "ceph", "zfs", "lvm", "iscsi", "open-iscsi", "multip")
+"""Prefixes of the units without which a node is unreachable, or can't run HA guests."""
+
+MISSING_DISK = define(
+    "boot-disk-missing",
+    "{subject} would stop in emergency mode at its next boot, waiting for {mounts}",
+    "Mount it on {subject}, or remove it from /etc/fstab, or give it the option `nofail` there",
+)
+OTHER_CYCLE = define(
+    "boot-order",
+    "each boot of {subject} skips a service because of an ordering cycle",
+    "Run `systemd-analyze --generators=yes verify default.target` on {subject}, and remove one `After=` or `Before=` "
+    "of the cycle",
+    "warning",
+)
+
 
 @check_of_nodes(
     "boot",
     "Each node is the same after a reboot",
-    "apply the network's pending changes, or revert them; mount the disk, or give it `nofail` in /etc/fstab",
+    "Apply or revert the pending changes on the node: System, Network in the web interface",
+    short="Pending boot changes",
+    headline="{subject} would come back from a reboot with an untested network configuration",
     blocks=True,
     after="own-names",
 )
@@ -39,77 +59,79 @@ def comes_back(observer: Observer, nodes: Nodes) -> Answer:
     for node in nodes:
         other_network, lost = boot.pending(node, deadline(READ))
         if other_network:
-            wrong.append(f"{node.name} will apply another network configuration at its next boot ({boot.NETWORK}.new)")
+            wrong.append(comes_back.code(node.name, f"{boot.NETWORK}.new is pending"))
         if lost:
-            wrong.append(
-                f"{node.name} waits for {', '.join(lost)} at boot, which isn't mounted, and ends in emergency mode"
-            )
-    return no("; ".join(wrong)) if wrong else yes("no network change is pending, and no disk is missing")
+            wrong.append(MISSING_DISK(node.name, mounts=list(lost)))
+    return unless(wrong, yes("no network change is pending, and no disk is missing"))
 
 
 def _of_each_node(
     observer: Observer,
     nodes: Nodes,
-    ask: Callable[[Node, Deadline], Iterable[str]],
+    ask: Callable[[Node, Deadline], Iterable[Finding]],
     otherwise: str,
     patience: float = ASKED,
 ) -> Answer:
-    """No, with what ``ask`` finds wrong on the nodes; yes if that is nothing."""
+    """Return what ``ask`` finds on the nodes; yes if that is nothing."""
     site = observer.site
     if not site.cluster.proxmox:
         return not_there()
-    wrong = [f"{node.name}: {trouble}" for node in nodes for trouble in ask(node, site.clock.deadline(patience))]
-    return no("; ".join(wrong)) if wrong else yes(otherwise)
+    return unless((found for node in nodes for found in ask(node, site.clock.deadline(patience))), yes(otherwise))
 
 
 @check_of_nodes(
     "boot-units",
     "Each node's next boot starts all its units",
-    "take out one `After=` or `Before=` of the circle; `systemd-analyze --generators=yes verify default.target` there",
+    "Run `systemd-analyze --generators=yes verify default.target` on the node, and remove one `After=` or `Before=` "
+    "of the cycle",
+    short="Boot order",
+    headline="{subject} may come back from a reboot without a service that the cluster needs",
     blocks=True,
     after="boot",
 )
 def starts_all(observer: Observer, nodes: Nodes) -> Answer:
-    """Where the order of units is a circle, systemd drops one of them, and says so in the log alone."""
+    """systemd breaks an ordering cycle by dropping one of its units, and says so only in the log."""
 
-    def dropped(node: Node, deadline: Deadline) -> Iterable[str]:
-        circles = boot.circles(node, deadline)
-        if circles:
-            more = f", and of {len(circles) - 1} more such circles" if circles[1:] else ""
-            yield f"each boot drops one of {', '.join(circles[0])}, whose order is a circle{more}"
+    def dropped(node: Node, deadline: Deadline) -> Iterable[Finding]:
+        cycles = boot.circles(node, deadline)
+        if cycles:
+            vital = [units for units in cycles if any(unit.startswith(_VITAL) for unit in units)]
+            more = f", and there are {len(cycles) - 1} more cycles" if cycles[1:] else ""
+            code = starts_all.code if vital else OTHER_CYCLE
+            yield code(node.name, f"systemd drops one of {', '.join((vital or cycles)[0])}{more}")
 
-    return _of_each_node(observer, nodes, dropped, "the order of all units is one that can be kept")
+    return _of_each_node(observer, nodes, dropped, "no node has an ordering cycle")
 
 
 @check_of_nodes(
     "boot-cards",
-    "Each node's next boot finds its network cards by their names",
-    "`pve-network-interface-pinning generate` there, or a .link file, pins them; or correct /etc/network/interfaces",
+    "Each node's next boot finds its NICs by their names",
+    "Pin the names with `pve-network-interface-pinning generate` or a .link file on the node, or correct "
+    "/etc/network/interfaces",
+    short="NIC names",
+    headline="{subject} may come back from a reboot without its network, because a NIC's name may change",
+    level="warning",
     blocks=True,
     after="boot-units",
 )
 def finds_cards(observer: Observer, nodes: Nodes) -> Answer:
-    """Cards are named anew at each boot, and a newer systemd, kernel or firmware names some of them otherwise.
+    """NICs are named anew at each boot, and a newer systemd, kernel or firmware gives some of them other names."""
 
-    A name that can't be predicted is reported, but blocks nothing.
-    """
-    unknown: list[str] = []
+    def lost(node: Node, deadline: Deadline) -> Iterable[Finding]:
+        renamed, unknown = lost_cards(node, deadline)
+        if troubles := [*renamed, *(f"udev can't predict the next name of {nic}" for nic in unknown)]:
+            yield finds_cards.code(node.name, "; ".join(troubles), predicted=bool(renamed))
 
-    def lost(node: Node, deadline: Deadline) -> Iterable[str]:
-        certain, uncertain = lost_cards(node, deadline)
-        unknown.extend(f"{card} of {node.name}" for card in uncertain)
-        return certain
-
-    answer = _of_each_node(observer, nodes, lost, "every card that a network needs keeps its name")
-    if unknown and answer.verdict == "yes":
-        return yes(f"no card is known to lose its name; udev can't predict the next name of {', '.join(unknown)}")
-    return answer
+    return _of_each_node(observer, nodes, lost, "every NIC that a network needs keeps its name")
 
 
 @check_of_nodes(
     "boot-pools",
     "Each node's next boot imports its ZFS pools",
-    "`zpool set cachefile=/etc/zfs/zpool.cache POOL` there; `zpool export` what was only plugged in for a while",
+    "Run `zpool set cachefile=/etc/zfs/zpool.cache POOL` on the node, or `zpool export POOL` if it was only attached "
+    "for a while",
+    short="ZFS import",
+    headline="{subject} would come back from a reboot without a ZFS pool",
     blocks=True,
     after="boot-cards",
 )
@@ -120,10 +142,10 @@ def imports_pools(observer: Observer, nodes: Nodes) -> Answer:
         return not_there()
     defined = site.storages.defined(site.clock.deadline(READ)).values()
 
-    def lost(node: Node, deadline: Deadline) -> Iterable[str]:
+    def lost(node: Node, deadline: Deadline) -> Iterable[Finding]:
         own = {one.pool.partition("/")[0] for one in defined if one.type == "zfspool" and one.on(node.name)}
         pools = boot.lost_pools(node, own, deadline)
-        return (f"nothing imports the pool {pool} at a boot, since zpool.cache lacks it" for pool in pools)
+        return by_subject(imports_pools.code, [(node.name, f"zpool.cache lacks {pool}") for pool in pools])
 
     return _of_each_node(observer, nodes, lost, "no ZFS pool is missing after a boot")
 
@@ -131,16 +153,20 @@ def imports_pools(observer: Observer, nodes: Nodes) -> Answer:
 @check_of_nodes(
     "boot-kernel",
     "Each node runs the kernel that its next boot takes",
-    "reboot it before the tests, when it suits you; or keep its kernel: `proxmox-boot-tool kernel pin VERSION`",
+    "Reboot the node at a convenient time before the tests, or keep its kernel with `proxmox-boot-tool kernel pin "
+    "VERSION`",
+    short="Next kernel",
+    headline="{subject} would boot a kernel that it isn't running now",
+    level="warning",
     about="nodes",
 )
 def same_kernel(observer: Observer, nodes: Nodes) -> Answer:
     """What is installed and was never booted there is tried for the first time when the node is broken."""
 
-    def other(node: Node, deadline: Deadline) -> Iterable[str]:
+    def other(node: Node, deadline: Deadline) -> Iterable[Finding]:
         running, coming = boot.kernels(node, deadline)
         if running != coming:
-            yield f"runs {running}, and the next boot takes {coming}, with which its cards may have other names"
+            yield same_kernel.code(node.name, f"it runs {running}, and its next boot takes {coming}")
 
     return _of_each_node(observer, nodes, other, "every node runs what its next boot takes", READ)
 
@@ -148,15 +174,20 @@ def same_kernel(observer: Observer, nodes: Nodes) -> Answer:
 @check_of_nodes(
     "hardware-clock",
     "Each node's hardware clock is right",
-    "`hwclock --systohc` there; `rtcsync` in /etc/chrony/chrony.conf keeps it right; is its battery empty?",
+    "Run `hwclock --systohc` on the node, and keep `rtcsync` in /etc/chrony/chrony.conf; if it happens again, replace "
+    "the board's battery",
+    short="Hardware clock",
+    headline="{subject} would boot with the wrong time",
+    level="warning",
     about="nodes",
 )
 def hardware_clocks(observer: Observer, nodes: Nodes) -> Answer:
     """A node that boots has its time from there, and after a power cut there may be no time server yet."""
 
-    def wrong(node: Node, deadline: Deadline) -> Iterable[str]:
+    def wrong(node: Node, deadline: Deadline) -> Iterable[Finding]:
         ahead = boot.hardware_clock(node, deadline)
         if abs(ahead) >= HARDWARE_CLOCK:
-            yield f"its hardware clock is {abs(ahead)} s {'fast' if ahead > 0 else 'slow'}"
+            off = f"its hardware clock is {abs(ahead)} s {'fast' if ahead > 0 else 'slow'}"
+            yield hardware_clocks.code(node.name, off)
 
     return _of_each_node(observer, nodes, wrong, f"none is wrong by {HARDWARE_CLOCK} s", READ)

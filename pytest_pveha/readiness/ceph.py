@@ -1,8 +1,8 @@
 """Checks of Ceph.
 
 Blocking checks find states that would put data at risk or make every measurement worthless. The others find broken
-promises, or losses that would hurt more than necessary. The interlock checks separately, before each fault, whether
-Ceph would survive it.
+promises, or warn of losses that would hurt more than necessary. The interlock checks separately, before each fault,
+whether Ceph would survive it.
 """
 
 from __future__ import annotations
@@ -14,11 +14,12 @@ from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ceph.maps import OsdMap, Pool
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe import ceph_map
-from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, no, wrong, yes
 from pytest_pveha.observe.ceph_map import ASK, told_by
 from pytest_pveha.observe.ceph_prediction import CephMap, without
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.readiness.check import Check, check
+from pytest_pveha.readiness.check import Check, check, unless
+from pytest_pveha.terms.finding import define
 
 STOPPING = frozenset(
     {"noout", "noin", "nodown", "noup", "norecover", "nobackfill", "norebalance", "pause", "pauserd", "pausewr"}
@@ -60,11 +61,52 @@ the autoscaler (Ceph's documentation, Health Checks)."""
 UNEVEN = 1.2
 """Maximum ratio between the disks of the largest and the smallest host."""
 
+MONS_TOGETHER = define(
+    "ceph-mons-together",
+    "several Ceph monitors run on one host, so they fail together",
+    "Create a monitor on another host with `pveceph mon create`, then remove one here with `pveceph mon destroy ID`",
+    "warning",
+)
+STAYS_IN = define(
+    "ceph-stays-in",
+    "Ceph wouldn't start to rebuild by itself after the loss of {domain}",
+    "After such a loss, mark its OSDs out with `ceph osd out ID`, or change `mon_osd_down_out_subtree_limit` and "
+    "`mon_osd_min_in_ratio`",
+    "warning",
+)
+DOMAIN = define(
+    "ceph-failure-domain",
+    "Ceph would stop serving data after a failure that it should survive according to the inventory",
+    "Give the pool a CRUSH rule with that failure domain (`ceph osd pool set POOL crush_rule RULE`), or correct "
+    "`ceph.failure_domain` in the inventory",
+)
+ONE_NETWORK = define(
+    "ceph-networks",
+    "Ceph's rebuilds share one network with the guests' disk traffic, and may slow it down",
+    "Set `cluster_network` in /etc/pve/ceph.conf to a second network, unless the present one has bandwidth for both",
+    "warning",
+)
+OTHER_ADDRESSES = define(
+    "ceph-addresses",
+    "Ceph doesn't use the networks that the inventory names",
+    "Compare `public_network` and `cluster_network` in /etc/pve/ceph.conf with `networks:` in the inventory, and "
+    "correct one of them",
+    "warning",
+)
+SHARED_SWITCH = define(
+    "ceph-shared-switch",
+    "Ceph's and the guests' networks share switches, so one switch problem can affect both",
+    "Give each network its own switches, or make sure that the shared ones are a redundant pair with enough bandwidth",
+    "warning",
+)
+
 
 @check(
     "ceph-whole",
     "Ceph is healthy",
-    "`ceph health detail`; wait until all is active+clean",
+    "Fix what `ceph health detail` shows, and wait until all placement groups are active+clean",
+    short="Ceph health",
+    headline="Ceph is degraded, so another failure could stop guests or lose data",
     blocks=True,
     about="ceph",
     again=300.0,
@@ -92,7 +134,9 @@ def _whole(observer: Observer) -> Answer:
 @check(
     "ceph-flags",
     "No flag keeps Ceph from recovering",
-    "`ceph osd unset FLAG`, if it is yours",
+    "If the maintenance that needed it is over, run `ceph osd unset FLAG`",
+    short="Ceph flags",
+    headline="a flag keeps Ceph from recovering after a failure",
     blocks=True,
     about="ceph",
 )
@@ -105,7 +149,9 @@ def _flags(observer: Observer) -> Answer:
 @check(
     "ceph-copies",
     "No pool accepts writes without redundancy",
-    "`ceph osd pool ls detail` shows each pool's settings",
+    "Raise the pool's `min_size` with `ceph osd pool set`; `ceph osd pool ls detail` shows each pool's settings",
+    short="Ceph pool redundancy",
+    headline="a Ceph pool accepts writes without redundancy, so a failure can lose data",
     blocks=True,
     about="ceph",
 )
@@ -139,13 +185,12 @@ def _promise(pool: Pool) -> str:
     return f"{pool.name} {pool.size}/{pool.min_size}"
 
 
-# --- findings ---------------------------------------------------------------------------------------------------------
-
-
 @check(
     "ceph-mons",
     "There are at least three mons, each on its own host",
-    "`pveceph mon create` there",
+    "Run `pveceph mon create` until three different hosts have a monitor",
+    short="Ceph monitors",
+    headline="the loss of one host would stop Ceph, because too few monitors would be left",
     about="ceph",
     again=60.0,
 )
@@ -155,15 +200,25 @@ def _mon_hosts(observer: Observer) -> Answer:
     if not placed:
         return cant_tell("Ceph lists no mon")
     count = sum(len(mons) for mons in placed.values())
-    if count < 3:
-        few = "1 mon: without it" if count == 1 else f"{count} mons: without one of them"
-        return no(f"{few} there is no quorum; create three, each on its own host")
-    if doubled := [f"{len(mons)} on {host}" for host, mons in sorted(placed.items()) if len(mons) > 1]:
-        return no(f"{count} mons, of which {', '.join(doubled)}")
+    spread = f"{count} mons: " + ", ".join(f"{len(mons)} on {host}" for host, mons in sorted(placed.items()))
+    most = max(len(mons) for mons in placed.values())
+    if count - most <= count // 2:
+        return no(spread)
+    if most > 1:
+        return wrong(MONS_TOGETHER("", spread))
     return yes(f"{count} mons, each on its own host: {', '.join(sorted(placed))}")
 
 
-@check("ceph-managers", "Another manager stands by", "`pveceph mgr create` on another host", about="ceph", again=120.0)
+@check(
+    "ceph-managers",
+    "Another manager stands by",
+    "Run `pveceph mgr create` on another host",
+    short="Standby Ceph manager",
+    headline="Ceph has no standby manager, so its status would freeze if the active one fails",
+    level="warning",
+    about="ceph",
+    again=120.0,
+)
 def _managers(observer: Observer) -> Answer:
     """Without a manager, Ceph's status stops changing and may look healthy for ever."""
     standbys = ceph_map.status(observer).standbys
@@ -185,7 +240,10 @@ def _present_complaints(observer: Observer) -> Answer:
 @check(
     "ceph-complaints",
     "Ceph reports no problem",
-    "`ceph health detail`, and fix that",
+    "Read `ceph health detail`, and fix what it names",
+    short="Ceph warnings",
+    headline="Ceph reports a problem",
+    level="warning",
     about="ceph",
     again=600.0,
     ask_again=_present_complaints,
@@ -198,7 +256,16 @@ def _complaints(observer: Observer) -> Answer:
     return no(complaints) if complaints or status.health != "HEALTH_OK" else yes(status.health)
 
 
-@check("ceph-mutes", "No health check is muted", "`ceph health unmute CODE`, if it is over", about="ceph", again=60.0)
+@check(
+    "ceph-mutes",
+    "No health check is muted",
+    "If the reason for muting it is gone, run `ceph health unmute CODE`",
+    short="Muted Ceph checks",
+    headline="a Ceph health check is muted, which can hide the next outage",
+    level="warning",
+    about="ceph",
+    again=60.0,
+)
 def _mutes(observer: Observer) -> Answer:
     """A muted check hides the next outage: health stays OK."""
     muted = ceph_map.status(observer).muted
@@ -206,7 +273,14 @@ def _mutes(observer: Observer) -> Answer:
 
 
 @check(
-    "ceph-room", "No OSD would be near full without the largest failure domain", "add disks", about="ceph", again=60.0
+    "ceph-room",
+    "No OSD would be near full without the largest failure domain",
+    "Add OSDs, or delete unused disks and snapshots; `ceph osd df tree` shows how full each OSD is",
+    short="Ceph free space",
+    headline="Ceph is nearly full, or would be after rebuilding from a failure",
+    level="warning",
+    about="ceph",
+    again=60.0,
 )
 def _room(observer: Observer) -> Answer:
     """After the loss of the largest failure domain and the recovery from it, every OSD is below the nearfull ratio."""
@@ -214,23 +288,27 @@ def _room(observer: Observer) -> Answer:
     now = max((room.used / room.total for room in maps.rooms.values() if room.total), default=None)
     if now is None:
         return cant_tell("Ceph doesn't report how full its OSDs are")
-    then = {name: without(maps, osds).fullest for name, osds in _largest(maps)}
+    then = {name: without(maps, osds).fullest for _, name, osds in _largest(maps)}
     worst = max(then, key=lambda name: then[name], default="")
     words = f"the fullest OSD is at {now:.0%}" + (f", and at {then[worst]:.0%} without {worst}" if worst else "")
     limit = maps.osd_map.nearfull
     return no(f"{words}: not below {limit:.0%}") if max([now, *then.values()]) >= limit else yes(words)
 
 
-def _largest(maps: CephMap) -> list[tuple[str, frozenset[int]]]:
-    """Return, for each failure domain type of the rules, the fullest one with its OSDs: ``host pve1``."""
+def _largest(maps: CephMap) -> list[tuple[str, str, frozenset[int]]]:
+    """Return each failure domain type of the rules, with the fullest one (``host pve1``) and its OSDs."""
     kinds = sorted({rule.failure_domain for rule in maps.rules.values()} - {"osd"})
-    return [(f"{kind} {domain[0]}", domain[1]) for kind in kinds if (domain := maps.largest(kind)) is not None]
+    return [(kind, f"{kind} {domain[0]}", domain[1]) for kind in kinds if (domain := maps.largest(kind)) is not None]
 
 
 @check(
     "ceph-spare-place",
     "Ceph recovers by itself from the loss of its largest failure domain",
-    "add a host",
+    "Add one more host (or rack, or room) with OSDs than the pools have replicas. Until then, repair a failed one "
+    "quickly, because Ceph stays degraded meanwhile",
+    short="Ceph spare host",
+    headline="Ceph has no spare {kind}, so it can't rebuild while one is down",
+    level="warning",
     about="ceph",
     again=60.0,
 )
@@ -238,18 +316,27 @@ def _spare_place(observer: Observer) -> Answer:
     """With only as many hosts as copies, Ceph can't recover from a host's loss, and the next failure is worse."""
     maps = ceph_map.read(observer)
     largest = _largest(maps)
-    for name, osds in largest:
+    for kind, name, osds in largest:
         loss = without(maps, osds)
         if loss.no_place:
-            return no(f"without {name}: {'; '.join(loss.no_place)}")
+            details = f"without {name}: {'; '.join(loss.no_place)}"
+            return wrong(_spare_place.code("", details, kind=kind))
         if loss.stays_in:
-            return no(f"without {name}: {len(loss.stays_in)} of its OSDs would not be marked out automatically")
+            return wrong(STAYS_IN("", f"{len(loss.stays_in)} of its OSDs would not be marked out", domain=name))
     if not largest:
         return cant_tell("no rule's failure domain has OSDs")
-    return yes(f"without {', '.join(name for name, _ in largest)} Ceph has a place for all copies")
+    return yes(f"without {', '.join(name for _, name, _ in largest)} Ceph has a place for all copies")
 
 
-@check("ceph-one-osd", "Ceph recovers by itself from the loss of any OSD", "add OSDs to each host", about="ceph")
+@check(
+    "ceph-one-osd",
+    "Ceph recovers by itself from the loss of any OSD",
+    "Add OSDs to each host, so that its other disks can take the data of a failed one",
+    short="Ceph spare OSD",
+    headline="Ceph couldn't rebuild by itself after the failure of one disk",
+    level="warning",
+    about="ceph",
+)
 def _one_osd(observer: Observer) -> Answer:
     maps = ceph_map.read(observer)
     for osd in sorted(maps.up):
@@ -261,7 +348,15 @@ def _one_osd(observer: Observer) -> Answer:
     return yes(f"any one of {len(maps.up)} OSDs") if maps.up else cant_tell("Ceph lists no OSD")
 
 
-@check("ceph-even", "The hosts have about the same disk capacity", "spread the disks evenly", about="ceph")
+@check(
+    "ceph-even",
+    "The hosts have about the same disk capacity",
+    "Add or move disks until all hosts have about the same weight in `ceph osd df tree`",
+    short="Ceph host balance",
+    headline="Ceph's hosts differ much in capacity, so the smallest limits the usable space",
+    level="warning",
+    about="ceph",
+)
 def _even(observer: Observer) -> Answer:
     maps = ceph_map.read(observer)
     sizes = {host: sum(maps.places[osd].weight for osd in osds) for host, osds in maps.domains("host").items() if osds}
@@ -291,12 +386,8 @@ def failure_domain(inventory: InventoryFile) -> Check:
             rules.append(f"{pool.name} by {rule.failure_domain}")
         return no("; ".join(bad)) if bad else yes("; ".join(rules)) if rules else cant_tell("Ceph lists no pool")
 
-    return Check(
-        "ceph-failure-domain",
-        f"The loss of one {promised} leaves every placement group served, as the inventory promises",
-        "change the pool's CRUSH rule, or `ceph.failure_domain`",
-        ask,
-    )
+    title = f"The loss of one {promised} leaves every placement group served, as the inventory promises"
+    return Check.of(DOMAIN, "Ceph failure domain", title, ask)
 
 
 def _together(maps: CephMap, pool: Pool, kind: str) -> str:
@@ -320,19 +411,17 @@ def networks(inventory: InventoryFile) -> Check:
         osds = [osd for osd in _osd_map(observer).osds.values() if osd.public and osd.back]
         if not osds:
             return cant_tell("Ceph lists no addresses of OSDs")
+        found, elsewhere = [], []
         if same := sorted(f"osd.{osd.id}" for osd in osds if osd.public == osd.back):
-            return no(
-                f"{', '.join(same)} talk to clients and to each other at one address, so there is only one network"
-            )
-        bad = []
+            found.append(ONE_NETWORK("", f"{', '.join(same)} use one address for clients and for each other"))
         for kind, at in (("ceph_public", "public"), ("ceph_cluster", "back")):
             block = declared.get(kind)
             if block is not None and block.cidr is not None:
                 inside = ip_network(str(block.cidr), strict=False)
                 other = [osd for osd in osds if ip_address(getattr(osd, at)) not in inside]
-                bad += [f"osd.{osd.id} is at {getattr(osd, at)}, and {kind} is {block.cidr}" for osd in other[:2]]
+                elsewhere += [f"osd.{osd.id} is at {getattr(osd, at)}, and {kind} is {block.cidr}" for osd in other[:2]]
         switches = {name: set(declared[name].switch) for name in _APART if name in declared and declared[name].switch}
-        bad += [
+        shared = [
             f"{network} and {other} go through {', '.join(sorted(switches[network] & switches[other]))}"
             for number, network in enumerate(sorted(switches))
             for other in sorted(switches)[number + 1 :]
@@ -340,14 +429,11 @@ def networks(inventory: InventoryFile) -> Check:
         ]
         silent = sorted(set(_APART) - switches.keys())
         note = f"; which switch {', '.join(silent)} uses is not declared" if silent else ", and separate switches"
-        return no("; ".join(bad)) if bad else yes(f"public and cluster network have separate addresses{note}")
+        found += [OTHER_ADDRESSES("", "; ".join(elsewhere))] if elsewhere else []
+        found += [SHARED_SWITCH("", "; ".join(shared))] if shared else []
+        return unless(found, yes(f"public and cluster network have separate addresses{note}"))
 
-    return Check(
-        "ceph-networks",
-        "Ceph's networks and the guests' are separate",
-        "set `cluster_network`, and give each network its own switch",
-        ask,
-    )
+    return Check.of(ONE_NETWORK, "Ceph networks", "Ceph's networks and the guests' are separate", ask)
 
 
 _APART = ("ceph_public", "ceph_cluster", "guest")

@@ -55,6 +55,11 @@ class Check:
     short: str = ""
     """Its name in tables, of two to four words; without one, tables show the title."""
 
+    @classmethod
+    def of(cls, code: Code, short: str, title: str, ask: Ask) -> Check:
+        """Return the check that finds this code. It is for checks that a function makes for one run or one guest."""
+        return cls(code.name, title, code.remedy, ask, headline=code.headline, level=code.level, short=short)
+
     @property
     def code(self) -> Code:
         """The code of its findings, unless an answer has its own."""
@@ -163,6 +168,14 @@ def unless(findings: Iterable[Finding], otherwise: Answer) -> Answer:
     """Return the answer that has these findings, or ``otherwise`` if there are none."""
     found = list(findings)
     return wrong(*found) if found else otherwise
+
+
+def by_subject(code: Code, troubles: Iterable[tuple[str, str]]) -> list[Finding]:
+    """Return one finding for each guest or node in these pairs of a subject and something that is wrong with it."""
+    details: dict[str, dict[str, None]] = {}
+    for subject, trouble in troubles:
+        details.setdefault(subject, {})[trouble] = None
+    return [code(subject, "; ".join(texts)) for subject, texts in details.items()]
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,8 @@
-"""Checks of the cluster, its nodes and HA."""
+"""Checks of the cluster, its nodes and HA.
+
+A node without a working LRM, corosync link or disk can't take over from another one. So these findings have no subject,
+and refuse every fault.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +12,7 @@ from pytest_pveha.handles import corosync
 from pytest_pveha.handles.cluster import FRESH
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.ha_homes import kept_away, strangers
-from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, wrong, yes
 from pytest_pveha.observe.clocks import wrong_clock
 from pytest_pveha.observe.ha import quorum_whole
 from pytest_pveha.observe.observer import READ, Observer
@@ -16,7 +20,8 @@ from pytest_pveha.observe.quorum import links_down
 from pytest_pveha.observe.watchers.sampler import PortTarget, asked_once
 from pytest_pveha.observe.watchers.slow_probes import slow_probes
 from pytest_pveha.observe.watchers.streaks import PLAINLY
-from pytest_pveha.readiness.check import check, check_of_nodes
+from pytest_pveha.readiness.check import by_subject, check, check_of_nodes, unless
+from pytest_pveha.terms.finding import define
 
 CLOCK = 1.0
 """Seconds by which a node's clock may differ from ours. Node clocks decide the age of locks and statuses."""
@@ -37,16 +42,49 @@ _STATE = "/var/lib/corosync"
 ROOM = 256 * 2**20
 """Bytes that a node's disk must have free: journals, HA and our own undo write there while nodes fail."""
 
-_LOST_AT_BOOT = "running, but not enabled, so it would be missing after a reset"
-
 _IDLE = {"ignored", "disabled"}
 """HA ignores guests in these states, so a guest of the inventory would stay down with its node."""
 
 _HEALTHY = {"started", "stopped"}
 """States of HA services that are configured, not errors."""
 
+CLONED = define(
+    "machine-id-shared",
+    "{nodes} have the same machine id, as clones do",
+    "Give one of them a new id: `rm /etc/machine-id /var/lib/dbus/machine-id; systemd-machine-id-setup`, then reboot "
+    "it",
+    "warning",
+)
+NO_VOTE = define(
+    "quorum-device-vote",
+    "{node} doesn't get the quorum device's vote, so the cluster survives fewer failures than planned",
+    "Run `systemctl status corosync-qdevice` on {node}, and check that it reaches the quorum device",
+)
+UNMANAGED = define(
+    "guest-unmanaged",
+    "HA doesn't manage {subject}, so it would stay down after a failure",
+    "Run `ha-manager add {subject}` or `ha-manager set {subject} --state started`, or remove it from the inventory",
+)
+NOT_RUNNING = define(
+    "guest-not-running",
+    "{subject} isn't running on any node",
+    "Find out why with `ha-manager status`, then run `ha-manager set {subject} --state started`",
+)
+NOT_ENABLED = define(
+    "daemon-not-enabled",
+    "after a reboot, {subject} wouldn't start services that HA needs",
+    "Run `systemctl unmask` and `systemctl enable` on {subject} for each service that is named",
+)
 
-@check("nodes-named", "The inventory names exactly this cluster's nodes", "complete `nodes:`", blocks=True)
+
+@check(
+    "nodes-named",
+    "The inventory names exactly this cluster's nodes",
+    "Make `nodes:` in the inventory list the nodes that `pvecm nodes` shows",
+    short="Nodes in inventory",
+    headline="the inventory doesn't match the cluster's nodes",
+    blocks=True,
+)
 def _cluster_is_named(observer: Observer) -> Answer:
     view = observer.look()
     if view.membership is None:
@@ -62,32 +100,33 @@ def _cluster_is_named(observer: Observer) -> Answer:
 @check(
     "themselves",
     "Each node is the machine that the inventory means",
-    "compare `nodes:` with `hostname` and /etc/machine-id there",
+    "Compare the addresses under `nodes:` in the inventory with `hostname` on each node",
+    short="Node identity",
+    headline="the inventory's address of a node leads to another machine",
     blocks=True,
 )
 def _themselves(observer: Observer) -> Answer:
     """An address may lead to another machine by now: reassigned, forwarded elsewhere, or a clone."""
     others: list[str] = []
-    cloned: list[str] = []
-    machines: dict[str, str] = {}
+    machines: dict[str, list[str]] = {}
     for node in observer.site.nodes:
         calls_itself = node.host_name(observer.site.clock.deadline(READ))
         if calls_itself.lower() != node.name.lower():
             others.append(f"at the SSH address of {node.name} is a machine that calls itself {calls_itself[:60]}")
             continue
-        machine = node.machine_id(observer.site.clock.deadline(READ))
-        if machine in machines:
-            cloned.append(f"{machines[machine]} and {node.name} have the same machine id")
-        machines.setdefault(machine, node.name)
+        machines.setdefault(node.machine_id(observer.site.clock.deadline(READ)), []).append(node.name)
     if others:  # the intended nodes didn't answer
         return cant_tell("; ".join(others))
-    return no("; ".join(cloned)) if cloned else yes("each has its own name and machine id")
+    cloned = [CLONED(nodes=names) for names in machines.values() if len(names) > 1]
+    return unless(cloned, yes("each has its own name and machine id"))
 
 
 @check_of_nodes(
     "own-names",
     "Each node resolves its own name to an address that others reach",
-    "`getent ahosts NODE` there; its address and name belong into its /etc/hosts, not behind 127.0.1.1",
+    "Put the node's cluster address and its name into its /etc/hosts, and check with `getent ahosts NODE`",
+    short="Own host name",
+    headline="{subject} couldn't rejoin the cluster after a reboot",
     blocks=True,
 )
 def _own_names(observer: Observer, nodes: Nodes) -> Answer:
@@ -100,16 +139,17 @@ def _own_names(observer: Observer, nodes: Nodes) -> Answer:
     for node in nodes:
         addresses = node.named_at(site.clock.deadline(READ))
         if all(ip_address(address).is_loopback for address in addresses):
-            lost.append(f"{node.name} resolves its own name to {', '.join(sorted(addresses)) or 'nothing'}")
-    if lost:
-        return no(f"{'; '.join(lost)}: pve-cluster would not start there after a reset")
-    return yes("each resolves its own name to an address that others reach")
+            resolved = ", ".join(sorted(addresses)) or "nothing"
+            lost.append(_own_names.code(node.name, f"its name resolves to {resolved}, so pve-cluster wouldn't start"))
+    return unless(lost, yes("each resolves its own name to an address that others reach"))
 
 
 @check(
     "quorate",
     "Every node reports the cluster as quorate and complete",
-    "repair membership: `pvecm status`; of the quorum device: `systemctl status corosync-qdevice` there",
+    "Run `pvecm status` on each node, and bring back the node or the corosync link that is missing",
+    short="Quorum",
+    headline="not every node is a member of a quorate cluster",
     blocks=True,
     again=120.0,
 )
@@ -122,14 +162,16 @@ def _quorate(observer: Observer) -> Answer:
     for node in site.nodes:
         votes = corosync.quorum(node, site.clock.deadline(READ)).device
         if votes == 0 or (votes is None and site.layout.device):
-            return no(f"{node.name} doesn't count a vote of the quorum device")
+            return wrong(NO_VOTE(node=node.name))
     return whole
 
 
 @check(
     "master",
     "There is a live CRM master",
-    "`ha-manager status`; restart pve-ha-crm where it hangs",
+    "Run `ha-manager status`, then `systemctl restart pve-ha-crm` on the node where it hangs",
+    short="HA master",
+    headline="HA has no working master, so no guest would be recovered",
     blocks=True,
     again=180.0,
 )
@@ -148,7 +190,14 @@ def _master(observer: Observer) -> Answer:
 
 
 @check(
-    "lrms", "Every LRM is alive", "`ha-manager status`; leave maintenance, restart pve-ha-lrm", blocks=True, again=180.0
+    "lrms",
+    "Every LRM is alive",
+    "Run `ha-manager status`. End a forgotten maintenance with `ha-manager crm-command node-maintenance disable "
+    "NODE`, or run `systemctl restart pve-ha-lrm` on the node",
+    short="HA on each node",
+    headline="HA isn't active on every node",
+    blocks=True,
+    again=180.0,
 )
 def _lrms(observer: Observer) -> Answer:
     view = observer.look()
@@ -168,8 +217,8 @@ def _lrms(observer: Observer) -> Answer:
             )
         elif silent > FRESH:
             continue  # timestamps can't be compared with those of a silent master
-        elif not view.manager.fresh(name) and (wrong := wrong_clock(observer, view.manager, name)):
-            clock = wrong
+        elif not view.manager.fresh(name) and (off := wrong_clock(observer, view.manager, name)):
+            clock = off
         elif not view.manager.fresh(name):
             age = view.manager.timestamp - lrm.timestamp
             bad.append(f"{name} silent for {age} s" if age > 0 else f"{name} stamps {-age} s ahead of the master")
@@ -182,18 +231,28 @@ def _lrms(observer: Observer) -> Answer:
     return no(", ".join(bad)) if bad else yes("every LRM is active or idle, with a fresh timestamp")
 
 
-@check("armed", "HA is armed", "`ha-manager crm-command arm-ha`", blocks=True)
+@check(
+    "armed",
+    "HA is armed",
+    "Run `ha-manager crm-command arm-ha`",
+    short="HA armed",
+    headline="HA is switched off for the whole cluster",
+    blocks=True,
+)
 def _armed(observer: Observer) -> Answer:
     armed = observer.site.cluster.armed(observer.site.clock.deadline(READ))
     if armed is None:
         return cant_tell("HA doesn't report whether it is armed")
-    return yes("HA fences and recovers") if armed else no("HA is disarmed, so it doesn't fence or recover")
+    return yes("HA fences and recovers") if armed else no("it is disarmed, so it doesn't fence or recover")
 
 
 @check(
     "unmoved",
     "HA doesn't rebalance guests",
-    "while you test, switch it off: Datacenter, Options, Cluster Resource Scheduling",
+    "Switch automatic rebalancing off while you test: Datacenter, Options, Cluster Resource Scheduling",
+    short="Automatic rebalancing",
+    headline="HA may move guests by itself during a test, which can look like an effect of the fault",
+    level="warning",
     blocks=True,
 )
 def _unmoved(observer: Observer) -> Answer:
@@ -206,43 +265,48 @@ def _unmoved(observer: Observer) -> Answer:
     if not isinstance(set_to, dict):
         return cant_tell(f"the datacenter's option crs is {set_to!r}")
     if set_to.get("ha-auto-rebalance", "0") != "0" and set_to.get("ha", "basic") != "basic":
-        return no("HA balances the nodes' load by itself (ha-auto-rebalance), which looks like an effect of a fault")
+        return no("ha-auto-rebalance is on")
     return yes("HA only moves guests after a failure or on request")
 
 
 @check(
     "services",
     "No HA service is in trouble",
-    "`ha-manager status`; repair, `qm unlock` what no task works on, then set it started again",
+    "Look at `ha-manager status` and fix the cause. Remove a stale lock with `qm unlock` or `pct unlock`; clear an "
+    "error with `ha-manager set SID --state disabled`, then `--state started`",
+    short="HA service states",
+    headline="HA can't protect {subject} in its present state",
     blocks=True,
 )
 def _services(observer: Observer) -> Answer:
     view = observer.look()
     if view.manager is None:
         return view.unseen()
-    bad = [f"{sid} {row.state}" for sid, row in sorted(view.manager.services.items()) if row.state not in _HEALTHY]
-    if bad:  # a lock that outlived its task keeps HA from starting or moving the guest for ever
-        guests = observer.site.cluster.guests(observer.site.clock.deadline(READ))
-        locks = {sid: row.lock for sid, row in guests.items() if row.lock}
-        bad = [
-            f"{problem}, locked ({locks[problem.split()[0]]})" if problem.split()[0] in locks else problem
-            for problem in bad
-        ]
+    site, services = observer.site, view.manager.services
     # the manager doesn't list ignored resources, and lists disabled ones as stopped (Manager.pm)
-    wanted = observer.site.cluster.wanted(observer.site.clock.deadline(READ))
-    missing = [sid for sid in observer.site.guests.sids if sid not in wanted]
-    alone = [sid for sid in observer.site.guests.sids if wanted.get(sid) in _IDLE]
-    bad += [f"{sid} queued" for sid in wanted if wanted[sid] != "ignored" and sid not in view.manager.services]
-    if bad or missing or alone:
-        unmanaged = [f"{sid} is {wanted[sid]}, so HA ignores it" for sid in alone]
-        return no(", ".join([*bad, *(f"{sid} is not managed by HA" for sid in missing), *unmanaged]))
-    return yes(f"{len(view.manager.services)} services, none in trouble")
+    wanted = site.cluster.wanted(site.clock.deadline(READ))
+    states = {sid: row.state for sid, row in sorted(services.items()) if row.state not in _HEALTHY}
+    # a lock that outlived its task keeps HA from starting or moving the guest for ever
+    locks = {sid: row.lock for sid, row in site.cluster.guests(site.clock.deadline(READ)).items()} if states else {}
+    states |= {sid: "queued" for sid in wanted if wanted[sid] != "ignored" and sid not in services}
+    found = [
+        _services.code(sid, f"{state}, locked ({locks[sid]})" if locks.get(sid) else state, state=state)
+        for sid, state in states.items()
+    ]
+    found += [
+        UNMANAGED(sid, f"its HA state is {wanted[sid]}" if sid in wanted else "it isn't an HA resource")
+        for sid in site.guests.sids
+        if sid not in wanted or wanted[sid] in _IDLE
+    ]
+    return unless(found, yes(f"{len(services)} services, none in trouble"))
 
 
 @check(
     "one-process",
     "Each guest runs on exactly one node",
-    "find a second process with `ps`, stop it; why one is not there: `ha-manager status`",
+    "Stop the process on the node that `ha-manager status` doesn't name at once, then check the guest's disks",
+    short="Guests run once",
+    headline="{guest} is running on {nodes} at the same time, which destroys its data",
     blocks=True,
 )
 def _processes(observer: Observer) -> Answer:
@@ -253,17 +317,17 @@ def _processes(observer: Observer) -> Answer:
     for node in observer.site.nodes:
         for sid in observer.processes(node).ages:
             where.setdefault(sid, []).append(node.name)
-    twice = [f"{sid} on {' and '.join(nodes)}" for sid, nodes in sorted(where.items()) if len(nodes) > 1]
-    lost = [sid for sid in observer.site.guests.sids if sid not in where]
-    if twice or lost:
-        return no("; ".join([*(f"runs twice: {row}" for row in twice), *(f"{sid} runs nowhere" for sid in lost)]))
-    return yes(f"{len(where)} guests, each on one node")
+    twice = [_processes.code(guest=sid, nodes=nodes) for sid, nodes in sorted(where.items()) if len(nodes) > 1]
+    lost = [NOT_RUNNING(sid) for sid in observer.site.guests.sids if sid not in where]
+    return unless([*twice, *lost], yes(f"{len(where)} guests, each on one node"))
 
 
 @check(
     "daemons",
     "The HA and API daemons and the watchdog run",
-    "`systemctl status` of what is named; `systemctl unmask` what is masked, `enable` what is disabled",
+    "Find out why with `systemctl status` on the node, then `systemctl start` each service that is named",
+    short="HA daemons",
+    headline="services that HA needs aren't running",
     blocks=True,
 )
 def _daemons(observer: Observer) -> Answer:
@@ -275,22 +339,25 @@ def _daemons(observer: Observer) -> Answer:
         return not_there()
     site, deadline = observer.site, observer.site.clock.deadline
     off: list[str] = []
-    lost: list[str] = []
+    lost: list[tuple[str, str]] = []
     wanted = (*_DAEMONS, *(["corosync-qdevice"] if site.layout.device else []))
     for node in site.nodes:
         idle = node.units.inactive(wanted, deadline(READ))
         off += [f"{unit} on {node.name}" for unit in idle]
         missed = node.units.lost_at_boot(wanted, deadline(READ))
-        lost += [f"{unit} on {node.name} ({word})" for unit, word in missed.items() if unit not in idle]
-    problems = (("not active", off), (_LOST_AT_BOOT, lost))
-    parts = [f"{problem}: {', '.join(units)}" for problem, units in problems if units]
-    return no("; ".join(parts)) if parts else yes(f"{', '.join(wanted)} run on every node, and are enabled")
+        lost += [(node.name, f"{unit} is {word}") for unit, word in missed.items() if unit not in idle]
+    found = [*([_daemons.code("", ", ".join(off))] if off else []), *by_subject(NOT_ENABLED, lost)]
+    return unless(found, yes(f"{', '.join(wanted)} run on every node, and are enabled"))
 
 
 @check(
     "room",
     "Each node can write to its own disk",
-    "`df -h /`; old backups, images and kernels there; `dmesg` where it was remounted read-only",
+    "Look at `df -h /` on the node, and delete old backups, images and kernels; `dmesg` shows whether the disk went "
+    "read-only",
+    short="Node disk space",
+    headline="a node's system disk is full, so its corosync may stop when another node fails",
+    code="node-disk-full",
     blocks=True,
     again=60.0,
 )
@@ -307,13 +374,16 @@ def _room(observer: Observer) -> Answer:
 
 @check(
     "answering",
-    "Every HA guest that should run answers",
-    "`qm status VMID --verbose` (paused?); its network, the service in it, and `probes:`",
+    "Every HA guest that should run responds",
+    "Check whether it is paused (`qm status VMID --verbose`), then its network, its service, and its `probes:` in the "
+    "inventory",
+    short="Guests respond",
+    headline="{subject} doesn't respond, so its recovery can't be measured",
     blocks=True,
     again=600.0,
 )
 def _answering(observer: Observer) -> Answer:
-    """A guest that doesn't answer before a fault can't be measured, so its outage would prove nothing."""
+    """A guest that doesn't respond before a fault can't be measured, so its outage would prove nothing."""
     view = observer.look()
     if view.manager is None:
         return view.unseen()
@@ -329,31 +399,39 @@ def _answering(observer: Observer) -> Answer:
     for probe in slow:
         answer, saw = probe.ask()
         answers[probe.name] = answer, saw or PLAINLY[answer]
-    bad = [f"{name}: {saw}" for name, (answer, saw) in sorted(answers.items()) if answer == "bad"]
-    untold = [f"{name}: {saw}" for name, (answer, saw) in sorted(answers.items()) if answer == "unknown"]
-    if bad:
-        return no("; ".join(bad))
-    asked = {probe.subject for probe in probes} | {probe.subject for probe in slow}
-    return cant_tell("; ".join(untold)) if untold else yes(f"{len(asked)} guests answer")
+    guest_of = {probe.name: probe.subject for probe in probes} | {probe.name: probe.subject for probe in slow}
+    seen = [(guest_of[name], answer, f"{name}: {saw}") for name, (answer, saw) in sorted(answers.items())]
+    found = by_subject(_answering.code, [(sid, saw) for sid, answer, saw in seen if answer == "bad"])
+    found += [
+        _answering.code.unknown(f"we can't tell whether {sid} responds", sid, saw)
+        for sid, answer, saw in seen
+        if answer == "unknown"
+    ]
+    return unless(found, yes(f"{len(set(guest_of.values()))} guests respond"))
 
 
 @check(
     "links",
     "Every corosync link is up",
-    "`corosync-cfgtool -s`; its card, cable and switch",
+    "Find the link with `corosync-cfgtool -s`, and check its NIC, cable and switch port",
+    short="Corosync links",
+    headline="a corosync link is down",
     blocks=True,
     again=120.0,
 )
 def _links(observer: Observer) -> Answer:
     """Corosync hides a lost link until the other one is lost, too."""
     down = links_down(observer, observer.site.nodes)
-    return no(f"down: {'; '.join(down)}") if down else yes("every link of every node is up")
+    return no("; ".join(down)) if down else yes("every link of every node is up")
 
 
 @check_of_nodes(
     "times",
     "Every corosync runs with the cluster's token and consensus",
-    "compare /etc/corosync/corosync.conf there with /etc/pve/corosync.conf; `corosync-cfgtool -R` loads it",
+    "Compare /etc/corosync/corosync.conf on the node with /etc/pve/corosync.conf, then load it with `corosync-cfgtool "
+    "-R`",
+    short="Corosync timeouts",
+    headline="the nodes use different corosync timeouts, so a guest could run twice after a network failure",
     blocks=True,
 )
 def _times(observer: Observer, nodes: Nodes) -> Answer:
@@ -375,34 +453,45 @@ def _times(observer: Observer, nodes: Nodes) -> Answer:
 @check(
     "rules",
     "HA's rules are valid and name existing nodes",
-    "`ha-manager rules config`; `ha-manager rules set` or `remove` what is stale",
+    "List the rules with `ha-manager rules config`, and correct this one with `ha-manager rules set` or `ha-manager "
+    "rules remove`",
+    short="HA rules",
+    headline="an HA rule doesn't work as written, so guests may be recovered on other nodes than intended",
+    level="warning",
     blocks=True,
 )
 def _rules(observer: Observer) -> Answer:
     """HA ignores contradictory rules, and can't use removed or misspelt nodes. Both only show when a node fails."""
     site = observer.site
     rules = site.cluster.ha_rules(site.clock.deadline(READ))
-    wrong = [f"HA ignores rule {name}: {why}" for name, why in sorted(rules.broken.items())]
+    stale = [f"HA ignores rule {name}: {why}" for name, why in sorted(rules.broken.items())]
     for what, lost in strangers(rules, site.nodes.names):
-        wrong.append(f"{what} names {', '.join(sorted(lost))}, which doesn't exist")
-    return no("; ".join(wrong)) if wrong else yes("HA follows every rule, and their nodes exist")
+        stale.append(f"{what} names {', '.join(sorted(lost))}, which doesn't exist")
+    return no("; ".join(stale)) if stale else yes("HA follows every rule, and their nodes exist")
 
 
 @check(
     "rules-known",
     "We understand every HA rule",
-    "`ha-manager rules config`; update pytest-pveha, or remove the setting from the rule",
+    "Update pytest-pveha, or remove the setting from the rule (`ha-manager rules config`)",
+    short="Known rule settings",
+    headline="an HA rule has a setting that we don't know, so faults that move its guests are refused",
+    level="warning",
 )
 def _rules_known(observer: Observer) -> Answer:
     """This doesn't block all tests: the interlock refuses only faults that make HA move a guest of such a rule."""
     untold = observer.site.cluster.ha_rules(observer.site.clock.deadline(READ)).untold()
-    return cant_tell("; ".join(list(untold.values())[:4])) if untold else yes("every key and value is known")
+    return no("; ".join(dict.fromkeys(untold.values()))) if untold else yes("every key and value is known")
 
 
 @check(
     "homes",
     "HA moves guests back to the nodes that the inventory prefers",
-    "`ha-manager set SID --failback 1`, or another rule; or correct `preferred_node` in the inventory",
+    "Run `ha-manager set SID --failback 1` or change the guest's rule; if this is intended, correct `preferred_node` "
+    "in the inventory",
+    short="Failback",
+    headline="after a recovery, HA won't move {subject} back to {node}, which the inventory prefers",
+    level="warning",
     about="homes",
 )
 def brought_home(observer: Observer) -> Answer:
@@ -411,32 +500,33 @@ def brought_home(observer: Observer) -> Answer:
     rules = site.cluster.ha_rules(site.clock.deadline(READ))
     preferred = {guest.sid: guest.preferred_node for guest in site.guests if guest.preferred_node is not None}
     untold = {sid: why for sid, why in rules.untold().items() if sid in preferred}
-    wrong = [
-        f"{sid} isn't moved back to {preferred[sid]}, which the inventory prefers: {why}"
+    found = [
+        brought_home.code(sid, why, node=preferred[sid])
         for sid, why in kept_away(rules, site.nodes.names, preferred).items()
         if sid not in untold
     ]
-    if untold and not wrong:
-        return cant_tell("; ".join(untold.values()))
-    return no("; ".join(wrong)) if wrong else yes("no rule keeps a guest from the node that the inventory prefers")
+    found += [brought_home.code.unknown(f"we can't tell whether {sid} fails back", sid, untold[sid]) for sid in untold]
+    return unless(found, yes("no rule keeps a guest from the node that the inventory prefers"))
 
 
 @check(
     "clocks",
     "The nodes' clocks agree with ours",
-    "`chronyc tracking` on the nodes and here",
+    "Run `chronyc tracking` on the node and on this machine, and give both a time server that they reach",
+    short="Clocks",
+    headline="a node's clock differs from that of this machine",
     blocks=True,
     again=300.0,
 )
 def _clocks(observer: Observer) -> Answer:
-    wrong, unsure = [], []
+    off, unsure = [], []
     for node in observer.site.nodes:
         offset = node.clock_offset(observer.site.clock.deadline(READ))
         # a difference beyond the error of measurement is real
         if abs(offset.offset) - offset.error > CLOCK:
-            wrong.append(f"{node.name} differs by {abs(offset.offset) - offset.error:.1f} s")
+            off.append(f"{node.name} differs by {abs(offset.offset) - offset.error:.1f} s")
         elif offset.error > CLOCK:
-            unsure.append(f"{node.name} took {2 * offset.error:.1f} s to answer")
-    if wrong or unsure:
-        return no("; ".join(wrong)) if wrong else cant_tell("; ".join(unsure))
+            unsure.append(f"{node.name} took {2 * offset.error:.1f} s to respond")
+    if off or unsure:
+        return no("; ".join(off)) if off else cant_tell("; ".join(unsure))
     return yes(f"within {CLOCK:g} s of ours")

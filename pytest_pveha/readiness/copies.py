@@ -9,10 +9,29 @@ from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.copies import RestoredCopy, original, reaches, settings_of
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Check
+from pytest_pveha.terms.finding import define
 
 HASHED = 60.0
 """Seconds allowed for reading and hashing a file in a guest."""
 _SUM = re.compile(r"\\?(?P<sum>[0-9a-f]{64}) [ *].*", re.DOTALL)
+
+NOT_ISOLATED = define(
+    "copy-apart",
+    "the restored copy isn't isolated from production",
+    "Check that the original guest is unharmed, and find out what changed the copy's configuration after the restore, "
+    "such as a hook script",
+)
+ORIGINAL_CHANGED = define(
+    "original-untouched",
+    "the original guest changed while its backup was restored",
+    "Look at the guest's task history to see who changed it, and repeat the test when nobody works on it",
+)
+OTHER_CONTENT = define(
+    "same-content",
+    "the restored copy doesn't have the original's data",
+    "Check that `backup.restore.checksum_file` names a file that never changes; if it does, make a new backup and "
+    "restore that",
+)
 
 
 def apart(copy: RestoredCopy) -> Check:
@@ -26,7 +45,7 @@ def apart(copy: RestoredCopy) -> Check:
             else yes(f"{copy.sid} has no link, and no volume, device or address of another guest")
         )
 
-    return Check("copy-apart", "The copy is isolated", "look at its configuration", ask)
+    return Check.of(NOT_ISOLATED, "Copy isolated", "The copy is isolated", ask)
 
 
 def untouched(copy: RestoredCopy) -> Check:
@@ -45,7 +64,7 @@ def untouched(copy: RestoredCopy) -> Check:
             return cant_tell(f"the configuration of {copy.of.sid} has no digest")
         return no("; ".join(changed)) if changed else yes(f"{copy.of.sid} has its configuration, process and disks")
 
-    return Check("original-untouched", "The original is unchanged", "compare its configuration and process", ask)
+    return Check.of(ORIGINAL_CHANGED, "Original unchanged", "The original is unchanged", ask)
 
 
 def same_content(copy: RestoredCopy) -> Check:
@@ -60,7 +79,7 @@ def same_content(copy: RestoredCopy) -> Check:
             return no(f"{copy.file}: {here[:16]}… in {copy.of.sid}, {there[:16]}… in its copy")
         return yes(f"{copy.file} is {here[:16]}… in both")
 
-    return Check("same-content", "The copy has the original's content", "compare the file inside of both", ask)
+    return Check.of(OTHER_CONTENT, "Restored content", "The copy has the original's content", ask)
 
 
 def _checksum(observer: Observer, sid: str, node: str, path: str) -> str:

@@ -1,7 +1,7 @@
 """What an HA guest needs on a node besides its disks: connected bridges, processors, machine types, mapped devices, its
 hook script, files for cloud-init, and every path of the node that its settings name.
 
-The check blocks destructive tests, like that of disks: a guest that can't start where HA places it ends in state
+A finding refuses the faults that take its guest down: a guest that can't start where HA places it ends in state
 ``error``, which a test couldn't heal.
 """
 
@@ -14,17 +14,22 @@ from pytest_pveha.handles import guest_paths, guest_process, storages
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.guest_devices import Hardware
 from pytest_pveha.handles.guest_paths import HostPath
-from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
+from pytest_pveha.observe.answer import Answer, yes
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.storages import PATIENT
-from pytest_pveha.readiness.check import check_of_nodes
+from pytest_pveha.readiness.check import by_subject, check_of_nodes, unless
 from pytest_pveha.readiness.placed import Places, wherever_allowed
+from pytest_pveha.readiness.unseen import NO_RIGHT
+from pytest_pveha.terms.finding import Finding
 
 
 @check_of_nodes(
     "needs",
     "HA guests find everything else that they need wherever they may run",
-    "provide it there (`ip -br link` shows cards without a link); or name the nodes that have it in a strict HA rule",
+    "Provide what is missing on that node (`ip -br link` shows NICs without a link), or limit the guest to suitable "
+    "nodes with a strict HA rule",
+    short="Guest requirements",
+    headline="{subject} couldn't start or work on every node to which HA may move it",
     blocks=True,
     after="disks",
 )
@@ -101,33 +106,29 @@ def _needs(observer: Observer, nodes: Nodes, may: Places) -> Answer:
             if not exists(name, needed.path):
                 yield f"{needed.path} ({needed.setting})"
 
-    wrong: list[str] = []
-    untold: list[str] = []
+    wrong: list[tuple[str, str]] = []
+    untold: list[Finding] = []
     hooked: list[str] = []
     for guest in site.guests:
         service = view.manager.services.get(guest.sid)
         if service is None:
             continue
         hardware = site.cluster.hardware(guest.sid, service.node, deadline(READ))
-        hidden = [
-            f"{kind} mapping {mapping}" for kind, mapping in sorted(hardware.mapped) if mapping not in mapped(kind)
-        ]
         untold += [
-            f"{mapping_name} of {guest.sid} isn't visible to our token (Mapping.Audit)" for mapping_name in hidden
+            NO_RIGHT(guest.sid, what=f"{kind} mapping {mapping}", privilege="Mapping.Audit")
+            for kind, mapping in sorted(hardware.mapped)
+            if mapping not in mapped(kind)
         ]
         hooked += [f"{needed.path} of {guest.sid}" for needed in hardware.paths if needed.by_hook]
         allowed = may.get(guest.sid, frozenset(site.nodes.names)) & frozenset(site.nodes.names)
         wrong += [
-            f"{guest.sid} keeps data in {folder.path} ({folder.setting}), on a disk of {service.node}"
+            (guest.sid, f"it keeps data in {folder.path} ({folder.setting}), on a disk of {service.node}")
             for folder in used(hardware, service.node)
             if folder.data and allowed - {service.node} and own_data(service.node, folder.path)
         ]
         for name in sorted(allowed.intersection(nodes.names)):
             if short := list(lacking(hardware, name, service.node)):
-                wrong.append(f"{guest.sid} needs {' and '.join(short)}, missing on {name}")
-    if wrong:
-        return no("; ".join(wrong))
-    if untold:
-        return cant_tell("; ".join(untold))
+                wrong.append((guest.sid, f"it needs {' and '.join(short)}, missing on {name}"))
     found = f"every node that may run one of {len(site.guests)} HA guests has what it needs besides its disks"
-    return yes(f"{found}; not checked, because a hook may create it: {', '.join(hooked)}" if hooked else found)
+    found += f"; not checked, because a hook may create it: {', '.join(hooked)}" if hooked else ""
+    return unless([*by_subject(needs.code, wrong), *untold], yes(found))

@@ -1,6 +1,6 @@
 """Checks whether a site in two rooms can lose a room, a switch or a UPS. They only ask; they break nothing.
 
-Most facts come from the inventory, because no cluster knows them. A missing one leads to "can't tell". These checks
+Most facts come from the inventory, because no cluster knows them. A missing one is a warning. These checks
 don't block: a site that fails one may still be tested for everything else. Sources: corosync-qdevice(8), votequorum(5);
 Ceph, stretch mode; qemu-server, QemuServer.pm (cores of a VM and of its node).
 """
@@ -9,9 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, no, wrong, yes
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.readiness.check import check
+from pytest_pveha.readiness.check import check, unless
+from pytest_pveha.readiness.unseen import UNDECLARED
+from pytest_pveha.terms.finding import define
 
 MEMORY_SHARE = 0.9
 """Share of a node's memory that guests may use. The hypervisor needs the rest."""
@@ -19,11 +21,20 @@ MEMORY_SHARE = 0.9
 PRODUCTION = ("corosync", "guest", "ceph_public", "ceph_cluster", "migration")
 """Prefixes of the names of production networks."""
 
+TIGHT = define(
+    "room-tight",
+    "memory would be tight after the loss of {room}, so some HA guests may not start",
+    "Add memory to the nodes outside of {room}, or take less important guests out of HA",
+    "warning",
+)
+
 
 @check(
     "votes",
     "The cluster keeps quorum without either room, and without the tiebreaker",
-    "even the rooms' votes",
+    "Give both rooms the same number of votes, and put a quorum device in a third place (`pvecm qdevice setup`)",
+    short="Votes per room",
+    headline="the cluster would lose quorum with one room or with its tiebreaker",
     about="rooms",
 )
 def _votes(observer: Observer) -> Answer:
@@ -47,7 +58,14 @@ def _votes(observer: Observer) -> Answer:
     return yes(f"{counted}, quorum device {device}: of {expected} votes {needed} are needed, and each may be lost")
 
 
-@check("tiebreaker", "The tiebreaker is in a third room", "move qnetd to a third place", about="rooms")
+@check(
+    "tiebreaker",
+    "The tiebreaker is in a third room",
+    "Run corosync-qnetd in a third place, add it with `pvecm qdevice setup`, and name its room in the inventory",
+    short="Tiebreaker location",
+    headline="the cluster has no tiebreaker outside of its two rooms, so the loss of a room can stop all guests",
+    about="rooms",
+)
 def _tiebreaker(observer: Observer) -> Answer:
     """The tiebreaker, a quorum device or a node, is in a third room."""
     layout = observer.site.layout
@@ -56,7 +74,7 @@ def _tiebreaker(observer: Observer) -> Answer:
     if not layout.device:
         return no(f"no machine outside of {_list(layout.rooms)} has a vote: the inventory has no quorum_device")
     if not layout.device_room:
-        return cant_tell("the inventory doesn't say where the quorum device is; add quorum_device.room")
+        return wrong(UNDECLARED(what="where the quorum device is", keys="quorum_device.room"))
     if layout.device_room in layout.rooms:
         room = layout.device_room
         return no(
@@ -66,18 +84,26 @@ def _tiebreaker(observer: Observer) -> Answer:
     return yes(f"the quorum device is in {layout.device_room}, the nodes in {_list(layout.rooms)}")
 
 
-@check("arbiters", "Ceph's and corosync's tiebreakers are in the same room", "move one of them", about="rooms")
+@check(
+    "arbiters",
+    "Ceph's and corosync's tiebreakers are in the same room",
+    "Run Ceph's tiebreaker monitor in the same place as corosync's tiebreaker",
+    short="Ceph tiebreaker location",
+    headline="Ceph and the cluster may continue in different rooms after a split",
+    level="warning",
+    about="rooms",
+)
 def _arbiters(observer: Observer) -> Answer:
     """If the tiebreakers are in different rooms, each may decide for another side."""
     layout = observer.site.layout
     if not observer.site.has_ceph:
         return yes("Ceph isn't in scope: corosync decides alone")
     if not layout.ceph_tiebreaker:
-        return no("Ceph is in scope and has no tiebreaker; add ceph.stretch_tiebreaker")
+        return wrong(UNDECLARED(what="which monitor is Ceph's tiebreaker", keys="ceph.stretch_tiebreaker"))
     here = layout.arbiter_room
     if not (layout.ceph_room and here):
-        return cant_tell(
-            "the inventory doesn't say where the two tiebreakers are; add ceph.tiebreaker_room and quorum_device.room"
+        return wrong(
+            UNDECLARED(what="where the two tiebreakers are", keys="ceph.tiebreaker_room and quorum_device.room")
         )
     what = "the quorum device" if layout.device else "corosync's tiebreaker node"
     if layout.ceph_room != here:
@@ -88,19 +114,27 @@ def _arbiters(observer: Observer) -> Answer:
     return yes(f"mon {layout.ceph_tiebreaker} and {what} are both in {here}")
 
 
-@check("bmc-switch", "The BMCs have a switch that production doesn't use", "give the BMCs a switch", about="rooms")
+@check(
+    "bmc-switch",
+    "The BMCs have a switch that production doesn't use",
+    "Connect the BMCs to a switch that production doesn't use",
+    short="BMC switch",
+    headline="the BMCs would be unreachable when a production switch fails",
+    level="warning",
+    about="rooms",
+)
 def _bmcs(observer: Observer) -> Answer:
     """If the BMCs only use production's switches, fencing fails together with production."""
     layout = observer.site.layout
     own = layout.switches.get("bmc", ())
     if not own:
-        return cant_tell("the inventory doesn't say which switch the BMCs use; add networks.bmc.switch")
+        return wrong(UNDECLARED(what="which switch the BMCs use", keys="networks.bmc.switch"))
     carries: dict[str, list[str]] = {}
     for network, switches in layout.switches.items():
         for switch in switches if network.startswith(PRODUCTION) else ():
             carries.setdefault(switch, []).append(network)
     if not carries:
-        return cant_tell("the inventory doesn't say which switches the other networks use; add networks.….switch")
+        return wrong(UNDECLARED(what="which switches the production networks use", keys="networks.NAME.switch"))
     shared = [switch for switch in own if switch in carries]
     if len(shared) == len(own):
         shared_networks = "; ".join(f"{switch} carries {', '.join(carries[switch])}" for switch in shared)
@@ -111,13 +145,21 @@ def _bmcs(observer: Observer) -> Answer:
     return yes(f"the BMCs go over {_list(own)}, production over {_list(carries)}")
 
 
-@check("ring-switch", "No switch carries all corosync links", "move a link to another switch", about="rooms")
+@check(
+    "ring-switch",
+    "No switch carries all corosync links",
+    "Move one corosync link to another switch",
+    short="Corosync switches",
+    headline="the failure of one switch would reset every node",
+    level="warning",
+    about="rooms",
+)
 def _switches(observer: Observer) -> Answer:
     """Whichever switch is lost, corosync has a link over another one."""
     layout = observer.site.layout
     links = {name: over for name, over in layout.switches.items() if name.startswith("corosync")}
     if unsaid := [name for name, over in links.items() if not over] or ([] if links else ["corosync0"]):
-        return cant_tell(f"the inventory doesn't say which switch {', '.join(unsaid)} uses; add networks.….switch")
+        return wrong(UNDECLARED(what=f"which switch {_list(unsaid)} uses", keys=f"networks.{unsaid[0]}.switch"))
     for switch in dict.fromkeys(name for over in links.values() for name in over):
         gone = [name for name, over in links.items() if over == (switch,)]
         if len(gone) == len(links):
@@ -128,15 +170,23 @@ def _switches(observer: Observer) -> Answer:
     return yes("; ".join(f"{name} over {_list(over)}" for name, over in links.items()))
 
 
-@check("power", "No single UPS powers nodes of both rooms", "move a feed to another UPS", about="rooms")
+@check(
+    "power",
+    "No single UPS powers nodes of both rooms",
+    "Connect each node's two feeds to different UPSes, and give each room its own",
+    short="UPS layout",
+    headline="the failure of one UPS would take down more than it should",
+    level="warning",
+    about="rooms",
+)
 def _power(observer: Observer) -> Answer:
     """No UPS is the only one for nodes of two rooms, or for both feeds of a node."""
     layout = observer.site.layout
     if dark := [name for name in observer.site.nodes.names if not layout.feeds.get(name)]:
-        return cant_tell(f"the inventory doesn't name the power feeds of {', '.join(dark)}; add nodes.….feed")
+        return wrong(UNDECLARED(what=f"which feeds power {_list(dark)}", keys=f"nodes.{dark[0]}.feed"))
     feeds = dict.fromkeys(feed for node_feeds in layout.feeds.values() for feed in node_feeds)
     if unsaid := [feed for feed in feeds if feed not in layout.ups]:
-        return cant_tell(f"the inventory doesn't name the UPS of {', '.join(unsaid)}; add feeds.{unsaid[0]}.ups")
+        return wrong(UNDECLARED(what=f"which UPS is behind {_list(unsaid)}", keys=f"feeds.{unsaid[0]}.ups"))
     behind = {name: {layout.ups[feed] for feed in node_feeds} for name, node_feeds in layout.feeds.items()}
     problems = [
         f"{name} has {len(layout.feeds[name])} feeds ({_list(layout.feeds[name])}), all behind {next(iter(ups))}"
@@ -156,9 +206,19 @@ def _power(observer: Observer) -> Answer:
     return yes("; ".join(f"{name}: {_list(sorted(ups))}" for name, ups in behind.items()))
 
 
-@check("room-fits", "Each room has capacity for the other's HA guests", "add memory, or stop guests", about="rooms")
+@check(
+    "room-fits",
+    "Each room has capacity for the other's HA guests",
+    "Add memory or CPUs to the other room's nodes, or take less important guests out of HA",
+    short="Capacity per room",
+    headline="after the loss of {room}, some of its HA guests couldn't start anywhere",
+    about="rooms",
+)
 def _fits(observer: Observer) -> Answer:
-    """Each room has enough memory and processors for the other's HA guests."""
+    """Each room has enough memory and processors for the other's HA guests.
+
+    Only a shortage of all memory together is certain. The hypervisor's share and the placement are estimates.
+    """
     site, layout, deadline = observer.site, observer.site.layout, observer.site.clock.deadline
     memory = site.cluster.memory(deadline(READ))
     guests = site.cluster.guests(deadline(READ))
@@ -166,7 +226,7 @@ def _fits(observer: Observer) -> Answer:
     cores = site.cluster.processors(deadline(READ))
     if absent := [name for name in site.nodes.names if name not in memory]:
         return cant_tell(f"{', '.join(absent)} doesn't report its memory")
-    results = []
+    results, found = [], []
     for room, lost in layout.rooms.items():
         free = {
             name: max(0, round(total * MEMORY_SHARE) - used)
@@ -176,17 +236,17 @@ def _fits(observer: Observer) -> Answer:
         coming = [row for sid, row in guests.items() if row.node in lost and sid in managed and row.status == "running"]
         needed = sum(row.memory for row in coming)
         if problem := _unplaced(free, {row.sid: row.memory for row in coming}):
-            return no(
-                f"without {room} its {len(coming)} HA guests need {_gib(needed)}, and {_gib(sum(free.values()))} are "
+            short = needed > sum(total - used for name, (total, used) in memory.items() if name not in lost)
+            details = (
+                f"its {len(coming)} HA guests need {_gib(needed)}, and {_gib(sum(free.values()))} are "
                 f"free ({MEMORY_SHARE:.0%} of {_list(free)} less what is used): {problem}"
             )
+            found.append((_fits.code if short else TIGHT)("", details, room=room))
         most = max((cores.get(name, 0) for name in free), default=0)
         if wide := [f"{row.sid} ({cores[row.sid]})" for row in coming if cores.get(row.sid, 0) > most > 0]:
-            return no(
-                f"without {room} no node has the processors of {', '.join(wide)}: at most {most}, so it cannot start"
-            )
+            found.append(_fits.code("", f"no node has the processors of {_list(wide)}: at most {most}", room=room))
         results.append(f"without {room} {_gib(needed)} of {_gib(sum(free.values()))} free")
-    return yes("; ".join(results))
+    return unless(found, yes("; ".join(results)))
 
 
 def _unplaced(free: Mapping[str, int], guests: Mapping[str, int]) -> str:

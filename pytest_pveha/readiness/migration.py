@@ -1,6 +1,6 @@
 """The check that each node can transfer guests to each other node.
 
-It blocks destructive tests: a guest that was recovered or moved elsewhere couldn't be moved home again.
+Its finding refuses every fault: HA may recover a guest on any node, and it couldn't be moved home from there.
 """
 
 from __future__ import annotations
@@ -16,8 +16,10 @@ from pytest_pveha.readiness.check import check_of_nodes
 @check_of_nodes(
     "migration",
     "Each node can migrate guests to each other node",
-    "`pvecm updatecerts` on the node whose key is unknown; `migration` in datacenter.cfg, and that network's cables; "
-    "one MTU on its cards and switch ports (`ping -M do -s 8972` for 9000)",
+    "For an unknown host key, run `pvecm updatecerts` on that node. Otherwise check the migration network "
+    "(datacenter.cfg), its cables, and that its NICs and switch ports have one MTU (`ping -M do -s 8972` for 9000)",
+    short="Migration paths",
+    headline="guests can't migrate between some nodes, so maintenance and failback would fail",
     blocks=True,
     after="needs",
 )

@@ -10,54 +10,78 @@ from pathlib import Path
 
 from pytest_pveha.clock import Clock
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, no, wrong, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Check
+from pytest_pveha.readiness.unseen import UNDECLARED
+from pytest_pveha.terms.finding import define
 
 DAY = 86400.0
 
 RUNBOOK = "The runbook exists and was acknowledged in time"
 
+SHARED_SWITCH = define(
+    "fence-network",
+    "the BMCs share a switch with production, so one failure can cut off both the nodes and their BMCs",
+    "Connect the BMCs to a switch of their own",
+    "warning",
+)
+STALE_RUNBOOK = define(
+    "runbook",
+    "the runbook for failures is missing, or nobody has confirmed it recently",
+    "Have the people on call read the runbook, then update `organisation.acknowledged_by` and `acknowledged_on` in "
+    "the inventory",
+    "warning",
+)
+NO_RUNBOOK = define(
+    "no-runbook",
+    "the inventory names no runbook that tells the people on call what to do after a failure",
+    "Write one, and name it as `organisation.runbook` in the inventory",
+    "warning",
+)
+OVERDUE = define(
+    "repeated",
+    "the last complete proof is out of date",
+    "Run all destructive tests again with `pveha run`",
+    "warning",
+)
+
 
 def fence_network(inventory: InventoryFile) -> Check | str:
-    """Return the check that fencing doesn't depend on production's switches, or why it can't be checked."""
-    networks = inventory.model.networks
-    bmc = networks.get("bmc")
-    if bmc is None or not bmc.switch:
-        return "the inventory does not say which switch the BMCs use (networks.bmc.switch)"
-    if silent := sorted(name for name, network in networks.items() if not network.switch):
-        return f"the inventory does not say which switch {', '.join(silent)} uses (networks.*.switch)"
-    others = {name: network for name, network in networks.items() if name != "bmc"}
-    if not others:
-        return "the inventory names no network but the BMCs' own"
+    """Return the check that fencing doesn't depend on production's switches, or why it doesn't apply."""
+    model = inventory.model
+    bmc = model.networks.get("bmc")
+    if bmc is None and not inventory.simulated and not any(node.bmc for node in model.nodes.values()):
+        return "no node has a BMC"
+    others = {name: network for name, network in model.networks.items() if name != "bmc"}
 
     def ask(observer: Observer) -> Answer:
         del observer
+        if bmc is None or not bmc.switch:
+            return wrong(UNDECLARED(what="which switch the BMCs use", keys="networks.bmc.switch"))
         shared = {name: sorted(set(network.switch) & set(bmc.switch)) for name, network in others.items()}
         if bad := [f"{name} over {', '.join(both)}" for name, both in sorted(shared.items()) if both]:
-            return no(f"the BMCs share a switch with {'; '.join(bad)}: if it fails, nodes are lost and can't be fenced")
+            return no("; ".join(bad))
+        if silent := sorted(name for name, network in others.items() if not network.switch):
+            return wrong(UNDECLARED(what=f"which switch {', '.join(silent)} uses", keys=f"networks.{silent[0]}.switch"))
+        if not others:
+            return wrong(UNDECLARED(what="which switches the production networks use", keys="networks.NAME.switch"))
         return yes(f"the BMCs use {', '.join(bmc.switch)}; {', '.join(sorted(others))} use none of these")
 
-    return Check(
-        "fence-network",
-        "The fencing network shares no switch with another network",
-        "give the BMCs their own switch",
-        ask,
-    )
+    return Check.of(SHARED_SWITCH, "Fencing network", "The fencing network shares no switch with another network", ask)
 
 
-def runbook(inventory: InventoryFile) -> Check | str:
-    """Return the check that the runbook exists and was acknowledged recently, or why it can't be checked."""
+def runbook(inventory: InventoryFile) -> Check:
+    """Return the check that the runbook exists and was acknowledged recently."""
     block = inventory.model.organisation
-    if block is None:
-        return "the inventory has no organisation block"
-    path = inventory.file(block.runbook)
 
     def ask(observer: Observer) -> Answer:
-        today = date_of(observer.site.clock)
+        if block is None:
+            return wrong(NO_RUNBOOK())
+        path, today = inventory.file(block.runbook), date_of(observer.site.clock)
         return known(path, block.acknowledged_by, block.acknowledged_on, block.revalidate_every, today)
 
-    return Check("runbook", RUNBOOK, "read it, and update the acknowledgement", ask)
+    return Check.of(STALE_RUNBOOK, "Runbook", RUNBOOK, ask)
 
 
 def date_of(clock: Clock) -> date:
@@ -89,7 +113,7 @@ def repeated(
     *,
     repeats: bool,
 ) -> Check | str:
-    """Return the check that everything was proven again in time and after each update, or why it can't be checked.
+    """Return the check that everything was proven again in time and after each update, or why it doesn't apply.
 
     Args:
         last: run, end (UTC) and versions by node of the last run that proved everything.
@@ -98,7 +122,7 @@ def repeated(
     """
     block = inventory.model.organisation
     if block is None:
-        return "the inventory has no organisation block, which says how often (revalidate_every)"
+        return "the inventory promises no interval (organisation.revalidate_every)"
     if last is None:
         return "no earlier run that counts has proven everything, so there is nothing to repeat yet"
     run, at, then = last
@@ -119,8 +143,6 @@ def repeated(
         changes = "; ".join(f"{name} {then.get(name, 'absent')} → {now.get(name, 'absent')}" for name in changed)
         if repeats:
             return yes(f"{proof}; since then: {changes}; this run is the repetition")
-        return no(f"{proof}; since then: {changes}, and no run has proven it again: run the destructive tests")
+        return no(f"{proof}; since then: {changes}, and no run has proven it again")
 
-    return Check(
-        "repeated", "Everything was proven again in time and after each update", "run the destructive tests", ask
-    )
+    return Check.of(OVERDUE, "Regular repetition", "Everything was proven again in time and after each update", ask)

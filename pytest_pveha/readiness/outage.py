@@ -6,30 +6,36 @@ No destructive test can show this, because healing switches on every node that i
 from __future__ import annotations
 
 from pytest_pveha.handles.guest import Nodes
-from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
+from pytest_pveha.observe.answer import Answer, yes
 from pytest_pveha.observe.identity import BMC
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.readiness.check import Check
+from pytest_pveha.readiness.check import Check, unless
+from pytest_pveha.terms.finding import define
+
+STAYS_OFF = define(
+    "after-outage",
+    "{subject} would stay off when the power returns after an outage",
+    "Run `ipmitool chassis policy previous` on the node, or set the power restore policy in its BMC (HPE: Auto "
+    "Power-On; Dell and Supermicro: AC power recovery in the BIOS setup)",
+    "warning",
+)
+POLICY_UNKNOWN = define(
+    "power-restore-unknown",
+    "we can't tell whether {nodes} would start when the power returns, because no BMC reports it",
+    "Check in each node's BIOS setup that “Restore on AC power loss” is “Power on” or “Last state”",
+    "warning",
+)
 
 
-def after_outage(nodes: Nodes) -> Check | str:
-    """Return the check that none of these nodes stays off after an outage, or why it can't be checked."""
-    if not any(node.bmc for node in nodes):
-        return "the inventory names no BMC to ask for its node's power restore policy"
+def after_outage(nodes: Nodes) -> Check:
+    """Return the check that none of these nodes stays off after an outage."""
 
     def ask(observer: Observer) -> Answer:
         clock = observer.site.clock
-        policies = {node.name: node.bmc.after_outage(clock.deadline(BMC)) for node in nodes if node.bmc}
-        if off := [name for name, word in policies.items() if word == "off"]:
-            return no(f"{', '.join(off)} would stay off until an operator or its BMC switches it on")
-        if silent := [name for name, word in policies.items() if word is None]:
-            return cant_tell(f"the BMC of {', '.join(silent)} doesn't report its node's power restore policy")
-        return yes("; ".join(f"{name}: {word}" for name, word in policies.items()))
+        policies = {node.name: node.bmc.after_outage(clock.deadline(BMC)) if node.bmc else None for node in nodes}
+        found = [STAYS_OFF(name) for name, word in policies.items() if word == "off"]
+        if unknown := [name for name, word in policies.items() if word is None]:
+            found.append(POLICY_UNKNOWN(nodes=unknown))
+        return unless(found, yes("; ".join(f"{name}: {word}" for name, word in policies.items())))
 
-    return Check(
-        "after-outage",
-        "Every node starts by itself when the mains power returns",
-        "`ipmitool chassis policy previous`, or the power restore policy in its BMC's web interface (HPE: Auto "
-        "Power-On; Dell and Supermicro: AC power recovery in the BIOS setup)",
-        ask,
-    )
+    return Check.of(STAYS_OFF, "Power restore policy", "Every node starts by itself when the mains power returns", ask)

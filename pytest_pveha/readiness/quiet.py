@@ -5,15 +5,29 @@ from __future__ import annotations
 from datetime import UTC, datetime
 
 from pytest_pveha.handles.logs import whole_journal
-from pytest_pveha.observe.answer import Answer, no, not_there, yes
+from pytest_pveha.observe.answer import Answer, not_there, yes
 from pytest_pveha.observe.news import HEADLINES
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.readiness.check import Check
+from pytest_pveha.readiness.check import Check, unless
+from pytest_pveha.terms.finding import define
 
 WEEK = 7 * 86400.0
 _MUX = "watchdog-mux"
 _PATIENCE = 60.0
 """Seconds allowed for reading a week of a daemon's journal."""
+
+FIRED = define(
+    "watchdogs-quiet",
+    "the watchdog of {subject} fired outside of any test",
+    "Read `journalctl -u corosync -u watchdog-mux` of that time on the node; a common cause is backup or storage "
+    "traffic on corosync's network",
+)
+NEARLY = define(
+    "watchdog-nearly-fired",
+    "the watchdog of {subject} nearly fired outside of any test",
+    "Read `journalctl -u corosync -u pve-ha-lrm` of that time on {subject}, and remove what held up corosync or HA",
+    "warning",
+)
 
 
 def quiet(tested: float, began: float) -> Check:
@@ -29,7 +43,7 @@ def quiet(tested: float, began: float) -> Check:
         site, deadline = observer.site, observer.site.clock.deadline
         if not site.cluster.proxmox:
             return not_there()
-        warnings = []
+        found = []
         for node in site.nodes:
             ahead = node.clock_offset(deadline(_PATIENCE)).offset
             lines = whole_journal(node, since + ahead, deadline(_PATIENCE), _MUX)
@@ -38,17 +52,15 @@ def quiet(tested: float, began: float) -> Check:
                 for line in lines
                 if line.at < began + ahead and any(headline.told_by(line) for headline in HEADLINES.values())
             ]
+            expired = [line for line in fired if HEADLINES["watchdog-expired"].told_by(line)]
             if fired:
-                at, more = moment(fired[-1].at - ahead), f", and {len(fired) - 1} lines before" if fired[1:] else ""
-                warnings.append(f"{node.name} at {at}: {fired[-1].text[:80]}{more}")
-        return no("; ".join(warnings)) if warnings else yes(f"none has fired, or nearly did, since {moment(since)}")
+                last = (expired or fired)[-1]
+                more = f", and {len(fired) - 1} more lines" if fired[1:] else ""
+                details = f"at {moment(last.at - ahead)}: {last.text[:80]}{more}"
+                found.append((FIRED if expired else NEARLY)(node.name, details))
+        return unless(found, yes(f"none has fired, or nearly did, since {moment(since)}"))
 
-    return Check(
-        "watchdogs-quiet",
-        "No watchdog has fired, or nearly did, between test runs",
-        "`journalctl -u corosync -u watchdog-mux` of that time: backups or storage on corosync's network?",
-        ask,
-    )
+    return Check.of(FIRED, "Watchdog history", "No watchdog has fired, or nearly did, between test runs", ask)
 
 
 def untested_since(tested: float, began: float) -> float:

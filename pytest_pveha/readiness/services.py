@@ -17,8 +17,6 @@ from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, yes
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.readiness.check import check
 
-_ADVICE = "move it to a machine outside of the cluster, or give the cluster a second one there"
-
 
 @dataclass(frozen=True, slots=True)
 class NeededService:
@@ -46,12 +44,18 @@ class Places:
 @check(
     "lifelines",
     "No guest is known to be the cluster's own quorum device or storage server",
-    _ADVICE,
+    "Move that quorum device or storage server to a machine outside of the cluster",
+    short="Quorum and storage servers",
+    headline="the cluster depends on one of its own guests for quorum or storage, so one node's failure can stop the "
+    "others",
     blocks=True,
     after="disks",
 )
 def lifelines(observer: Observer) -> Answer:
-    """A test that breaks such a guest's node takes a vote or the storage from the other nodes, too."""
+    """A test that breaks such a guest's node takes a vote or the storage from the other nodes, too.
+
+    The finding has no subject: the guest may move, and a fault of the network can cut it off as well.
+    """
     if not observer.site.cluster.proxmox:
         return not_there()
     needed = [*_quorum_device(observer), *_storages(observer, holding_guests=True)]
@@ -62,7 +66,15 @@ def lifelines(observer: Observer) -> Answer:
     return yes(f"no guest has the address of {names}" if names else "no quorum device, and no storage has a server")
 
 
-@check("services-outside", "The cluster doesn't need servers that only its own guests are", _ADVICE, after="lifelines")
+@check(
+    "services-outside",
+    "The cluster doesn't need servers that only its own guests are",
+    "Give the nodes a second such server outside of the cluster, or move this one there",
+    short="Outside services",
+    headline="the nodes need a server that is one of their own guests, which is missing after a full outage",
+    level="warning",
+    after="lifelines",
+)
 def services_outside(observer: Observer) -> Answer:
     """Check the quorum device and the servers for storage, names, time and the nodes' own mounts."""
     if not observer.site.cluster.proxmox:

@@ -1,8 +1,8 @@
 """Checks of storages: nodes that may run an HA guest have its disks, and replicas are as fresh as promised.
 
-The checks of disks and replicas block destructive tests. A guest whose disk is on one node alone ends in state
-``error`` when that node fails, which HA doesn't repair. A failover to an old replica loses all later writes. A test
-couldn't heal either. The other checks find problems that faults don't make worse.
+Findings about disks and replicas refuse the faults that take their guest down. A guest whose disk is on one node alone
+ends in state ``error`` when that node fails, which HA doesn't repair. A failover to an old replica loses all later
+writes. A test couldn't heal either. The other checks find problems that faults don't make worse.
 """
 
 from __future__ import annotations
@@ -17,12 +17,14 @@ from pytest_pveha.handles.cluster import Manager
 from pytest_pveha.handles.guest_devices import Drive
 from pytest_pveha.handles.replication import Job, Status
 from pytest_pveha.handles.storages import HOLDS_GUESTS, Defined, Found
-from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, wrong, yes
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.replication import worst_lag
 from pytest_pveha.observe.storages import PATIENT
-from pytest_pveha.readiness.check import check
+from pytest_pveha.readiness.check import by_subject, check, unless
 from pytest_pveha.readiness.placed import Places, wherever_allowed
+from pytest_pveha.readiness.unseen import NO_RIGHT
+from pytest_pveha.terms.finding import Finding, define
 
 FULL = 0.9
 """Share from which a storage counts as nearly full: thin volumes grow silently, and ZFS needs free space to work."""
@@ -34,15 +36,25 @@ RETRIED = 20 * 60.0
 """Seconds in which a replication job must succeed after a test. It is tried again 5, 10 and 15 minutes after its first
 three failures, but not while its target is away (pve-guest-common 6.0, ReplicationState.pm, job_status)."""
 
-SHOWN = 4
-"""Maximum number of problems in an answer."""
+UNSAFE_CACHE = define(
+    "disk-cache-unsafe",
+    "{subject} would lose data that it believes saved if its node fails",
+    "Choose another cache mode for the disk, such as the default (no cache), then stop and start {subject}",
+)
+NO_REPLICATION = define(
+    "no-replication",
+    "the inventory promises replication, but no guest has a replication job",
+    "Create the jobs with `pvesr create-local-job`, or remove `replication:` from the inventory",
+)
 
 
 @check(
     "disks",
     "HA guests can start on every node that may run them",
-    "move the disk to a shared storage, or replicate it to each node that HA's rules allow; eject the medium, map the "
-    "device",
+    "Move the disk to shared storage, or replicate it to every node that HA's rules allow; eject a local ISO image; "
+    "use a resource mapping for a device",
+    short="Guest disks",
+    headline="{subject} couldn't start on every node to which HA may move it",
     blocks=True,
 )
 def disks(observer: Observer) -> Answer:
@@ -61,8 +73,9 @@ def _disks(observer: Observer, manager: Manager, may: Places) -> Answer:
     site, deadline = observer.site, observer.site.clock.deadline
     defined: dict[str, Defined] | None = None
     jobs: dict[str, Job] | None = None
-    wrong: list[str] = []
-    untold: list[str] = []
+    tied: list[tuple[str, str]] = []
+    unsafe: list[tuple[str, str]] = []
+    untold: dict[tuple[str, str], Finding] = {}
     shared: list[_Shared] = []
     there = frozenset(site.nodes.names)
     for guest in site.guests:
@@ -71,54 +84,52 @@ def _disks(observer: Observer, manager: Manager, may: Places) -> Answer:
             continue
         nodes = may.get(guest.sid, there) & there
         hardware = site.cluster.hardware(guest.sid, service.node, deadline(READ))
-        wrong += [f"{guest.sid} has a device of {service.node} ({device})" for device in hardware.devices]
+        tied += [(guest.sid, f"it has a device of {service.node} ({device})") for device in hardware.devices]
         for drive in hardware.drives:
             if drive.shared:
                 continue
             if drive.unsafe:
-                wrong.append(f"{guest.sid} {drive.key} has cache=unsafe: its writes may be lost with its node")
+                unsafe.append((guest.sid, f"{drive.key} has cache=unsafe"))
             if not drive.storage:
-                wrong.append(f"{guest.sid} {drive.key} is {drive.volume}, only on {service.node}")
+                tied.append((guest.sid, f"{drive.key} is {drive.volume}, only on {service.node}"))
                 continue
             defined = site.storages.defined(deadline(READ)) if defined is None else defined
             storage = defined.get(drive.storage)
             if storage is None:
-                untold.append(f"storage {drive.storage} of {guest.sid} isn't visible to our token (Datastore.Audit)")
+                hidden = NO_RIGHT(guest.sid, what=f"storage {drive.storage}", privilege="Datastore.Audit")
+                untold[guest.sid, drive.storage] = hidden
                 continue
             # running VMs continue, but starting one fails (qemu-server, QemuServer.pm, check_volume_storage_type)
             kind = _content(drive.volume)
             if guest.sid.startswith("vm:") and storage.content and kind not in storage.content:
-                wrong.append(f"{guest.sid} {drive.key} is on {storage.name}, whose `content` no longer has {kind}")
+                tied.append((guest.sid, f"{drive.key} is on {storage.name}, whose `content` no longer has {kind}"))
             if storage.replicable and not drive.medium:
                 jobs = site.replication.jobs(deadline(READ)) if jobs is None else jobs
                 mine = [job for job in jobs.values() if guest.sid.endswith(f":{job.vmid}")]
-                wrong += _unreplicated(guest.sid, drive, mine, nodes - {service.node})
+                tied += [(guest.sid, why) for why in _unreplicated(drive, mine, nodes - {service.node})]
             elif not (storage.shared or drive.made_anew):
                 what = "holds an image on" if drive.medium else "is on"
-                wrong.append(f"{guest.sid} {drive.key} {what} {storage.name}, which is local to each node")
+                tied.append((guest.sid, f"{drive.key} {what} {storage.name}, which is local to each node"))
             else:
-                shared.append(_Shared(f"{guest.sid} {drive.key} is on", drive.volume, storage, nodes))
-    wrong += _not_everywhere(observer, shared)
-    if wrong:
-        more = f"; and {len(wrong) - SHOWN} more" if len(wrong) > SHOWN else ""
-        return no("; ".join(wrong[:SHOWN]) + more)
-    if untold:
-        return cant_tell("; ".join(sorted(set(untold))))
-    return yes(f"the disks of {len(site.guests)} HA guests are available on every node that may run them")
+                shared.append(_Shared(guest.sid, f"{drive.key} is on", drive.volume, storage, nodes))
+    tied += _not_everywhere(observer, shared)
+    found = [*by_subject(disks.code, tied), *by_subject(UNSAFE_CACHE, unsafe), *untold.values()]
+    return unless(found, yes(f"the disks of {len(site.guests)} HA guests are available wherever they may run"))
 
 
 @dataclass(frozen=True, slots=True)
 class _Shared:
     """A disk or medium on a storage that several nodes share, and the nodes on which HA may need it."""
 
+    sid: str
     what: str
     volume: str
     storage: Defined
     nodes: frozenset[str]
 
 
-def _not_everywhere(observer: Observer, disks: list[_Shared]) -> Iterator[str]:
-    """Yield the volumes on shared storages that are missing on a node where HA may start their guest.
+def _not_everywhere(observer: Observer, disks: list[_Shared]) -> Iterator[tuple[str, str]]:
+    """Yield each guest with a volume on shared storage that is missing on a node where HA may start it.
 
     HA starts a guest on any node that its rules allow, without checking storages (pve-ha-manager 5.2, Manager.pm).
     """
@@ -128,16 +139,16 @@ def _not_everywhere(observer: Observer, disks: list[_Shared]) -> Iterator[str]:
     for disk in disks:
         name = disk.storage.name
         if disk.storage.disabled:
-            yield f"{disk.what} {name}, which is switched off"
+            yield disk.sid, f"{disk.what} {name}, which is switched off"
             continue
         for node in sorted(disk.nodes):
             if not disk.storage.on(node):
-                yield f"{disk.what} {name}, which {node}, where HA may start it, doesn't have"
+                yield disk.sid, f"{disk.what} {name}, which {node}, where HA may start it, doesn't have"
                 continue
             if node not in states:
                 states[node] = site.storages.found(node, deadline(PATIENT))
             if (state := states[node].get(name)) is None or not state.active:
-                yield f"{disk.what} {name}, which is not active on {node}, where HA may start it"
+                yield disk.sid, f"{disk.what} {name}, which is not active on {node}, where HA may start it"
                 continue
             content = "iso" if _content(disk.volume) == "iso" else ""
             # a missing image is otherwise only noticed at the guest's next start
@@ -146,7 +157,7 @@ def _not_everywhere(observer: Observer, disks: list[_Shared]) -> Iterator[str]:
                     there[node, name, content] = storages.volumes(site.nodes[node], name, deadline(PATIENT), content)
                 if disk.volume not in there[node, name, content]:
                     called = ", which is called shared" if disk.storage.shared_by_word else ""
-                    yield f"{disk.what} {name}{called}, and {node} has no {disk.volume} there"
+                    yield disk.sid, f"{disk.what} {name}{called}, and {node} has no {disk.volume} there"
 
 
 def _content(volume: str) -> str:
@@ -154,15 +165,15 @@ def _content(volume: str) -> str:
     return "iso" if volume.partition(":")[2].startswith("iso/") else "images"
 
 
-def _unreplicated(sid: str, drive: Drive, jobs: list[Job], others: frozenset[str]) -> Iterator[str]:
+def _unreplicated(drive: Drive, jobs: list[Job], others: frozenset[str]) -> Iterator[str]:
     """Yield what keeps that disk off the other nodes where HA may start its guest."""
     targets = {job.target for job in jobs if not (job.removing or job.disabled)}
     if not targets:
-        yield f"{sid} {drive.key} is on a local storage, and no job replicates {sid}"
+        yield f"{drive.key} is on a local storage, and no job replicates it"
     elif not drive.replicated:
-        yield f"{sid} {drive.key} is left out of its replication (replicate=0)"
+        yield f"{drive.key} is left out of its replication (replicate=0)"
     elif bare := sorted(others - targets):
-        yield f"HA may start {sid} on {', '.join(bare)}, without a replica of its {drive.key} there"
+        yield f"{drive.key} has no replica on {', '.join(bare)}"
 
 
 def _replicas_recover(observer: Observer) -> Answer:
@@ -173,7 +184,9 @@ def _replicas_recover(observer: Observer) -> Answer:
 @check(
     "replicas",
     "Replicas are as fresh as promised",
-    "`pvesr status` on the guest's node",
+    "Run `pvesr status` on the guest's node, fix the job's error, and start it with `pvesr schedule-now JOB`",
+    short="Replica age",
+    headline="{subject} has no current replica, so a failover would lose more data than promised",
     blocks=True,
     again=RETRIED,
     ask_again=_replicas_recover,
@@ -196,8 +209,8 @@ def _replicas(observer: Observer, failures: int) -> Answer:
         sid for sid in site.guests.sids if any(sid.endswith(f":{job.vmid}") for job in configured.values())
     )
     if not wanted:
-        return no("no guest has a replication job, and the inventory says that some are replicated")
-    wrong: list[str] = []
+        return wrong(NO_REPLICATION())
+    stale: list[tuple[str, str]] = []
     for sid in sorted(wanted):
         service = view.manager.services.get(sid)
         if service is None:
@@ -210,16 +223,14 @@ def _replicas(observer: Observer, failures: int) -> Answer:
             return cant_tell(
                 f"our API token may not see the replication of {sid}; {access.grant([(guest, 'VM.Audit')])}"
             )
-        wrong += _troubles(sid, mine, now, site.replica_age, failures)
-    if wrong:
-        more = f"; and {len(wrong) - SHOWN} more" if len(wrong) > SHOWN else ""
-        return no("; ".join(wrong[:SHOWN]) + more)
-    return yes(f"{len(wanted)} guests have replicas no older than {site.replica_age:g} s")
+        stale += [(sid, why) for why in _troubles(mine, now, site.replica_age, failures)]
+    good = yes(f"{len(wanted)} guests have replicas no older than {site.replica_age:g} s")
+    return unless(by_subject(replicas.code, stale), good)
 
 
-def _troubles(sid: str, jobs: list[Status], now: float, oldest: float, failures: int) -> Iterator[str]:
+def _troubles(jobs: list[Status], now: float, oldest: float, failures: int) -> Iterator[str]:
     if not jobs:
-        yield f"{sid} has no replication job on its node"
+        yield "it has no replication job on its node"
     for job in jobs:
         if job.disabled:
             yield f"job {job.id} is switched off"
@@ -234,7 +245,11 @@ def _troubles(sid: str, jobs: list[Status], now: float, oldest: float, failures:
 @check(
     "replica-rpo",
     "Replication runs often enough for each guest's RPO",
-    "`pvesr update JOB --schedule …` with a shorter interval, or a longer `rpo` for the guest's tier",
+    "Replicate more often with `pvesr update JOB --schedule '*/MINUTES'`, or promise a longer `rpo` for the guest's "
+    "tier",
+    short="Replication schedule",
+    headline="{subject} can lose more data than its RPO of {rpo:duration} allows with the replication schedule "
+    "“{schedule}”",
 )
 def replica_rpo(observer: Observer) -> Answer:
     """A node may fail just before a run ends, so the longest interval plus a run's duration must be within the RPO."""
@@ -250,7 +265,7 @@ def _replica_rpo(observer: Observer, manager: Manager, may: Places) -> Answer:
     site, deadline = observer.site, observer.site.clock.deadline
     homes = {sid: manager.services[sid].node for sid in site.guests.sids if sid in manager.services}
     reports = {node: site.replication.on(node, deadline(READ)).values() for node in sorted({*homes.values()})}
-    wrong, untold, lags = [], [], []
+    late, untold, lags = [], [], []
     for sid, home in homes.items():
         jobs = [job for job in reports[home] if sid.endswith(f":{job.vmid}") and not job.disabled]
         if not jobs:
@@ -260,10 +275,9 @@ def _replica_rpo(observer: Observer, manager: Manager, may: Places) -> Answer:
         lag, rpo = worst_lag(site, jobs, may.get(sid, site.nodes.names)), site.replica_rpo[sid]
         lags.append(lag.seconds)
         if lag.seconds > rpo:
-            wrong.append(f"{sid} can lose more than its RPO of {rpo:g} s: {lag}")
-    if wrong:
-        more = f"; and {len(wrong) - SHOWN} more" if len(wrong) > SHOWN else ""
-        return no("; ".join(wrong[:SHOWN]) + more)
+            late.append(replica_rpo.code(sid, str(lag), rpo=rpo, schedule=lag.job.schedule))
+    if late:
+        return wrong(*late)
     if untold or not lags:
         return cant_tell("; ".join(untold) or "no HA guest has a replication job that our token sees")
     return yes(f"{len(lags)} guests lose at most {max(lags):.0f} s of writes, each within its RPO")
@@ -272,7 +286,11 @@ def _replica_rpo(observer: Observer, manager: Manager, may: Places) -> Answer:
 @check(
     "room",
     "No storage for guests or their backups is nearly full",
-    "remove old snapshots and backups, trim the guests' disks (`discard=on`, `fstrim`), or add disks",
+    "Delete old snapshots and backups, trim the guests' disks (`discard=on`, `fstrim`), or add disks",
+    short="Storage free space",
+    headline="a storage is nearly full, and guests or backups stop when it fills up",
+    level="warning",
+    code="storage-nearly-full",
     about="storages",
     again=60.0,
 )
@@ -299,7 +317,9 @@ def room(observer: Observer) -> Answer:
 @check(
     "pools",
     "No ZFS pool lacks a disk",
-    "`zpool status` there; replace the disk that is named",
+    "Run `zpool status` on the node, and replace the failed disk with `zpool replace`",
+    short="ZFS pool health",
+    headline="a ZFS pool of {subject} has lost a disk or is damaged",
     about="storages",
     again=60.0,
 )
@@ -312,31 +332,31 @@ def pools_whole(observer: Observer) -> Answer:
     local = [storage for storage in defined if storage.type == "zfspool"]
     if defined and not local:
         return yes("no storage is on ZFS")
-    health: dict[str, str] = {}
+    health: dict[tuple[str, str], str] = {}
     for node in site.nodes.names:
         if any(storage.on(node) for storage in local):
             pools = site.storages.pools(node, deadline(READ))
-            health |= {f"{name} of {node}": word for name, word in pools.items()}
+            health |= {(node, name): word for name, word in pools.items()}
     if not health:
         return cant_tell("no ZFS pool is listed, or our token sees no storage (Datastore.Audit)")
-    hurt = "; ".join(f"{pool} is {word}" for pool, word in health.items() if word != "ONLINE")
-    return no(hurt) if hurt else yes(f"{len(health)} ZFS pools, all ONLINE")
+    hurt = [(node, f"{pool} is {word}") for (node, pool), word in health.items() if word != "ONLINE"]
+    return unless(by_subject(pools_whole.code, hurt), yes(f"{len(health)} ZFS pools, all ONLINE"))
 
 
 @check(
     "redundant-server",
     "No shared storage depends on a single server",
-    "make it redundant, then `storages.NAME.redundant: true` in the inventory",
+    "Make the server redundant, then set `storages.NAME.redundant: true` in the inventory",
+    short="Storage server redundancy",
+    headline="a shared storage has a single server; if it fails, its guests stop and HA can't help",
+    level="warning",
     about="storage servers",
 )
 def redundant(observer: Observer) -> Answer:
     """The inventory declares every served storage as redundant behind its address."""
     alone = sorted(name for name, redundant in observer.site.served.items() if not redundant)
     if alone:
-        return no(
-            f"{', '.join(alone)}: a single server according to the inventory; if it fails, all its guests stand "
-            f"still, and HA cannot help"
-        )
+        return no(f"the inventory doesn't declare {', '.join(alone)} as redundant")
     return yes(f"{', '.join(sorted(observer.site.served))}: declared redundant")
 
 

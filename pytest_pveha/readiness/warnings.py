@@ -1,8 +1,8 @@
 """What the nodes' logs have warned of since the last run: many a cluster shows its next failure days before.
 
-A blocker only for what a fault would surely finish off: a disk that says that it is about to fail may not survive the
-next reset, and a node whose cluster database is damaged does not come back. Other known warnings fail a check that
-refuses nothing. Unknown errors are only told.
+Only what a fault would surely finish off fails, and refuses the faults that take that node down: a disk that says that
+it is about to fail may not survive the next reset, and a node whose cluster database is damaged does not come back.
+Other known patterns are warnings. Unknown errors are only listed.
 """
 
 from __future__ import annotations
@@ -17,10 +17,10 @@ from functools import partial
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.logs import CHANGING, OF_VISITS, OURS, journal_begins, searched_journal
 from pytest_pveha.handles.node import JournalLine, Node
-from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, not_there, yes
 from pytest_pveha.observe.news import ALWAYS, HEADLINES, NEVER, QUOTED, Headline
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.readiness.check import check
+from pytest_pveha.readiness.check import by_subject, check, unless
 from pytest_pveha.readiness.quiet import moment, untested_since
 
 SEARCH_TIMEOUT = 60.0
@@ -61,7 +61,10 @@ class Log:
 @check(
     "warnings",
     "No log announces the end of a disk, or of a node's cluster database",
-    "replace the disk; of the database: `journalctl -u pve-cluster` there, then `man pmxcfs`, Recovery",
+    "Replace the disk that is named. For the database, read `journalctl -u pve-cluster` on the node and follow "
+    "“Recovery” in `man pmxcfs`",
+    short="Failing disk or database",
+    headline="{subject} may not survive a reset, because a disk or its cluster database is failing",
     blocks=True,
     after="boot-pools",
 )
@@ -72,21 +75,22 @@ def warnings(observer: Observer) -> Answer:
         return not_there()
     since, until = untested_since(observer.tested, observer.opened), observer.opened
     logs, silent = _read_all(observer, since, until)
-    if found := [text for name, log in logs.items() for text in grave(name, log.grave, until)]:
-        return no("; ".join(found))
-    if silent:
-        return cant_tell("; ".join(silent.values()))
-    told = [text for name, log in logs.items() for text in warned(name, log.known)]
+    found = by_subject(warnings.code, [(name, text) for name in logs for text in grave(logs[name].grave, until)])
+    found += [warnings.code.unknown(f"the log of {name} couldn't be read", name, why) for name, why in silent.items()]
+    told = [f"{name}: {text}" for name, log in logs.items() for text in warned(log.known)]
     told += unknown({name: log.errors for name, log in logs.items()})
     told += [f"what else it warned of is not known: {log.trouble}" for log in logs.values() if log.trouble]
     reach = _reach(logs, since)
-    return yes(f"{reach}: {'; '.join(told)}" if told else f"{reach} none warns of anything")
+    return unless(found, yes(f"{reach}: {'; '.join(told)}" if told else f"{reach} none warns of anything"))
 
 
 @check(
     "early-warnings",
     "No log has warned of trouble since the last run",
-    "read these lines with `journalctl` there, and remove their cause before a real failure adds to it",
+    "Read these lines with `journalctl` on the node, and remove their cause before a real failure adds to it",
+    short="Early log warnings",
+    headline="the log of {subject} shows early signs of trouble",
+    level="warning",
     after="warnings",
 )
 def early_warnings(observer: Observer) -> Answer:
@@ -97,11 +101,9 @@ def early_warnings(observer: Observer) -> Answer:
     since, until = untested_since(observer.tested, observer.opened), observer.opened
     logs, silent = _read_all(observer, since, until)
     lines = unexplained({name: log.known for name, log in logs.items()})
-    if found := [text for name in logs for text in warned(name, lines[name])]:
-        return no("; ".join(found))
-    if trouble := [*silent.values(), *(log.trouble for log in logs.values() if log.trouble)]:
-        return cant_tell("; ".join(trouble))
-    return yes(f"no warning {_reach(logs, since)}")
+    found = by_subject(early_warnings.code, [(name, text) for name in logs for text in warned(lines[name])])
+    trouble = [*silent.values(), *(log.trouble for log in logs.values() if log.trouble)]
+    return unless(found, cant_tell("; ".join(trouble)) if trouble else yes(f"no warning {_reach(logs, since)}"))
 
 
 def unexplained(logs: Mapping[str, Sequence[JournalLine]]) -> dict[str, list[JournalLine]]:
@@ -185,24 +187,24 @@ def headline(line: JournalLine) -> Headline | None:
     return next((headline for headline in HEADLINES.values() if headline.told_by(line)), None)
 
 
-def grave(node: str, lines: Iterable[JournalLine], now: float) -> list[str]:
+def grave(lines: Iterable[JournalLine], now: float) -> list[str]:
     """What a fault would surely finish off, in words: such a line is no older than its kind stays true."""
     last = {kind.name: (kind, line) for line in lines if (kind := headline(line)) and kind.grave}
     return [
-        f"{node}: {kind.meaning}: {_quoted(line)}, at {moment(line.at)}"
+        f"{kind.meaning}: {_quoted(line)}, at {moment(line.at)}"
         for kind, line in last.values()
         if now - line.at <= kind.grave
     ]
 
 
-def warned(node: str, lines: Iterable[JournalLine]) -> list[str]:
+def warned(lines: Iterable[JournalLine]) -> list[str]:
     """Each known kind of warning in these lines, with their number and the newest of them."""
     found: dict[str, list[JournalLine]] = {}
     for line in lines:
         if kind := headline(line):
             found.setdefault(kind.name, []).append(line)
     return [
-        f"{node}: {kind.meaning} ({_times(len(told))}, the last at {moment(told[-1].at)}: {_quoted(told[-1])})"
+        f"{kind.meaning} ({_times(len(told))}, the last at {moment(told[-1].at)}: {_quoted(told[-1])})"
         for name, kind in HEADLINES.items()
         if kind.enough(told := found.get(name, []))
     ]

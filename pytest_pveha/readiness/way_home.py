@@ -1,6 +1,6 @@
 """The check that nothing on a node keeps its HA guests from migrating back to it after a recovery.
 
-It blocks destructive tests: they couldn't bring such a guest home again.
+A finding refuses the faults that take its guest down: a test couldn't bring the guest home again.
 """
 
 from __future__ import annotations
@@ -11,17 +11,21 @@ from functools import partial
 from pytest_pveha.handles import guest_volumes
 from pytest_pveha.handles.cluster import Manager
 from pytest_pveha.handles.storages import Defined
-from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
+from pytest_pveha.observe.answer import Answer, yes
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.readiness.check import check
+from pytest_pveha.readiness.check import by_subject, check, unless
 from pytest_pveha.readiness.placed import Places, wherever_allowed
+from pytest_pveha.readiness.unseen import NO_RIGHT
+from pytest_pveha.terms.finding import Finding
 
 
 @check(
     "way-home",
     "HA guests can migrate home after a recovery",
-    "move the cloud-init drive to a shared storage; remove the snapshot (`qm delsnapshot`) or the detached disk "
-    "(`qm disk unlink VMID --idlist unused0` deletes it); eject the medium",
+    "Move the cloud-init drive to shared storage; remove the snapshot (`qm delsnapshot`) or the detached disk (`qm "
+    "disk unlink VMID --idlist unused0` deletes it); eject the medium",
+    short="Migration back home",
+    headline="{subject} couldn't migrate back to its node after a recovery",
     blocks=True,
     after="migration",
 )
@@ -43,21 +47,19 @@ def _way_home(observer: Observer, manager: Manager, may: Places) -> Answer:
     there = frozenset(site.nodes.names)
     defined = site.storages.defined(deadline(READ))
     replicated = {job.vmid for job in site.replication.jobs(deadline(READ)).values()}
-    wrong: list[str] = []
-    untold: set[str] = set()
+    wrong: list[tuple[str, str]] = []
+    untold: list[Finding] = []
     for guest in site.guests:
         service = manager.services.get(guest.sid)
         if service is None or not (may.get(guest.sid, there) & there) - {service.node}:
             continue
         named = guest_volumes.volumes(site.nodes[service.node], guest.sid, deadline(READ))
-        untold |= {name for volume in named if (name := _storage(volume.id)) and name not in defined}
+        hidden = sorted({name for volume in named if (name := _storage(volume.id)) and name not in defined})
+        untold += [NO_RIGHT(guest.sid, what=f"storage {name}", privilege="Datastore.Audit") for name in hidden]
         has_replicas = any(guest.sid.endswith(f":{vmid}") for vmid in replicated)
-        wrong += [f"{guest.sid} {trouble}" for trouble in left_behind(named, defined, has_replicas=has_replicas)]
-    if wrong:
-        return no("; ".join(wrong))
-    if untold:
-        return cant_tell(f"our token doesn't see the storages {', '.join(sorted(untold))} (Datastore.Audit)")
-    return yes("every volume of an HA guest is available on each node that may run it")
+        wrong += [(guest.sid, trouble) for trouble in left_behind(named, defined, has_replicas=has_replicas)]
+    good = yes("every volume of an HA guest is available on each node that may run it")
+    return unless([*by_subject(way_home.code, wrong), *untold], good)
 
 
 def _storage(volume: str) -> str:

@@ -1,6 +1,6 @@
 """The fixture ``checks``: readiness checks that need the inventory or earlier runs, for ``run.check``.
 
-Where the inventory says too little for a check, asking for it skips the test and says what is missing.
+Asking for a check that doesn't apply to the site skips the test as not applicable, with the reason.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ import pytest
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.readiness import organisation, outage
+from pytest_pveha.readiness.bmcs import bmcs_respond
 from pytest_pveha.readiness.ceph import failure_domain, networks
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.readiness.quiet import quiet
@@ -21,13 +22,18 @@ class SiteChecks:
     def __init__(self, run: Run) -> None:
         self._run = run
 
+    def of_nodes(self, check: Check) -> Check:
+        """Return this check of the nodes, unless it is about BMCs and they have none."""
+        without = check is bmcs_respond and not any(node.bmc for node in self._run.site.nodes)
+        return _made("no node has a BMC" if without else check)
+
     def fence_network(self) -> Check:
         """Return the check that production uses no switch of the BMCs."""
         return _made(organisation.fence_network(self._run.declared))
 
     def runbook(self) -> Check:
         """Return the check that the runbook exists and was acknowledged in time."""
-        return _made(organisation.runbook(self._run.declared))
+        return organisation.runbook(self._run.declared)
 
     def repetition(self) -> Check:
         """Return the check that everything was proven again in time, and after each update."""
@@ -39,7 +45,7 @@ class SiteChecks:
 
     def after_outage(self) -> Check:
         """Return the check that every node switches on by itself when its power returns."""
-        return _made(outage.after_outage(self._run.site.nodes))
+        return outage.after_outage(self._run.site.nodes)
 
     def watchdogs_quiet(self) -> Check:
         """Return the check that no watchdog fired, or nearly, between the last run and this one."""
@@ -56,5 +62,5 @@ class SiteChecks:
 
 def _made(check: Check | str) -> Check:
     if isinstance(check, str):
-        pytest.skip(f"not proven: {check}")
+        pytest.skip(f"not applicable: {check}")
     return check

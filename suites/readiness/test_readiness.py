@@ -29,9 +29,9 @@ def test_storages_are_sound(check, run):
 
 @pytest.mark.readiness
 @pytest.mark.parametrize("check", checks_about("nodes"), ids=lambda check: check.name)
-def test_nodes_are_as_they_are_meant(check, run):
+def test_nodes_are_as_they_are_meant(check, checks, run):
     """All nodes run the same versions, are configured as intended, and can take over each other's guests."""
-    run.check(check)
+    run.check(checks.of_nodes(check))
 
 
 @pytest.mark.readiness

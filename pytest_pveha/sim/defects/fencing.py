@@ -153,7 +153,7 @@ def pdu_switches_wrong_outlet(site: Site) -> None:
     "the last node stays off when the mains return",
     "its board was replaced, or its BMC reset, and the restore policy is the maker's again",
     caught_by="suites/readiness/test_readiness.py::test_nodes_come_back_after_an_outage",
-    verdict="rejected",
+    verdict="accepted",
     finds="after-outage",
     naming=("pve3",),
     site="all storages",

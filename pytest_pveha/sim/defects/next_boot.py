@@ -10,15 +10,15 @@ if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
     from pytest_pveha.sim.world.model import Node
 
-_POWER_LOSS = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]"
 _NODES = "suites/readiness/test_readiness.py::test_nodes_are_as_they_are_meant"
+_READY = "suites/readiness/test_readiness.py::test_site_is_ready"
 
 
 @defect(
     "the last node's next boot may drop its LRM: it is to start before and after a script of the site's own",
     "somebody had the LRM wait for a script of the site's own, which waits for all that is started",
-    caught_by=_POWER_LOSS,
-    verdict="not proven",
+    caught_by=f"{_READY}[boot-units]",
+    verdict="rejected",
     finds="boot-units",
     naming=("pve3", "site-ready.service", "pve-ha-lrm.service"),
 )
@@ -30,8 +30,8 @@ def boot_drops_lrm(site: Site) -> None:
 @defect(
     "the card behind the last node's bridge gets another name at the next boot, and the bridge is then cut off",
     "an update of systemd, or of the firmware, tells more about the card, and its name is made of that",
-    caught_by=_POWER_LOSS,
-    verdict="not proven",
+    caught_by=f"{_READY}[boot-cards]",
+    verdict="accepted",
     finds="boot-cards",
     naming=("pve3", "vmbr0", "eno1", "enp3s0"),
 )
@@ -42,8 +42,8 @@ def card_renamed_at_boot(site: Site) -> None:
 @defect(
     "the last node's bridge is configured with a card that isn't there, and was given its present one by hand",
     "its network card was replaced, and `ip link set master` brought the guests back in a hurry",
-    caught_by=_POWER_LOSS,
-    verdict="not proven",
+    caught_by=f"{_READY}[boot-cards]",
+    verdict="accepted",
     finds="boot-cards",
     naming=("pve3", "vmbr0", "enp5s0"),
 )
@@ -58,8 +58,8 @@ def bridge_port_set_by_hand(site: Site) -> None:
 @defect(
     "the last node has a ZFS pool that nothing imports when it boots",
     "it was imported by hand after a repair, and is not in /etc/zfs/zpool.cache",
-    caught_by=_POWER_LOSS,
-    verdict="not proven",
+    caught_by=f"{_READY}[boot-pools]",
+    verdict="rejected",
     finds="boot-pools",
     naming=("pve3",),
     site="all storages",
@@ -72,7 +72,7 @@ def pool_not_in_cache(site: Site) -> None:
     "the last node has a newer kernel that it never booted: the next reset is the first try",
     "updates were installed, and the reboot was put off",
     caught_by=f"{_NODES}[boot-kernel]",
-    verdict="rejected",
+    verdict="accepted",
     finds="boot-kernel",
     naming=("pve3", "6.17.2-1-pve", "6.17.13-2-pve"),
     site="all storages",
@@ -85,7 +85,7 @@ def kernel_never_booted(site: Site) -> None:
     "the last node's hardware clock is an hour slow",
     "it keeps the local time of last winter, or its battery is empty",
     caught_by=f"{_NODES}[hardware-clock]",
-    verdict="rejected",
+    verdict="accepted",
     finds="hardware-clock",
     naming=("pve3",),
     site="all storages",

@@ -56,7 +56,7 @@ def storage_server_is_a_guest(site: Site) -> None:
     "the nodes' only name server is a guest of this very cluster",
     "the domain controller was virtualised, and its machine given away",
     caught_by=_READY,
-    verdict="rejected",
+    verdict="accepted",
     finds="services-outside",
     naming=("vm:107",),
 )
@@ -69,7 +69,7 @@ def name_server_is_a_guest(site: Site) -> None:
     "the nodes get their time from a guest of this very cluster alone",
     "the domain controller gives it to everybody else, too",
     caught_by=_READY,
-    verdict="rejected",
+    verdict="accepted",
     finds="services-outside",
     naming=("vm:107",),
 )
@@ -82,7 +82,7 @@ def time_server_is_a_guest(site: Site) -> None:
     "every node mounts a folder from a guest of this very cluster, by /etc/fstab",
     "somebody needed a shared folder for scripts, and the file server was at hand",
     caught_by=_READY,
-    verdict="rejected",
+    verdict="accepted",
     finds="services-outside",
     naming=("/mnt/scripts", "vm:107"),
     long=True,

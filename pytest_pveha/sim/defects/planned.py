@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     also=[
         Catch(
             "suites/readiness/test_readiness.py::test_nodes_are_as_they_are_meant[versions]",
-            "rejected",
+            "accepted",
             finds="versions",
             naming=("pve3",),
             site="all storages",

@@ -11,6 +11,8 @@ if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
     from pytest_pveha.sim.world.model import Guest, Node
 
+_READY = "suites/readiness/test_readiness.py::test_site_is_ready"
+
 
 @defect(
     "whoever is cut off goes on calling itself quorate",
@@ -216,7 +218,7 @@ def bond_member_in_wrong_vlan(site: Site) -> None:
     "bonds ask their switch to speak every 30 s: one that dies with its lights on is missed after 90 s",
     "it is the default of Linux and of most switches",
     caught_by="suites/readiness/test_bonds.py::test_bonds[lacp-rate]",
-    verdict="rejected",
+    verdict="accepted",
     finds="lacp-rate",
     naming=("pve1", "bond1", "pve2", "pve3"),
     site="bonds",
@@ -230,7 +232,7 @@ def lacp_slow(site: Site) -> None:
     "the nodes' qdevice and qnetd disagree on the algorithm after an upgrade",
     caught_by="suites/quorum/test_qdevice_loss.py::test_cluster_spares_the_quorum_device",
     verdict="not proven",
-    finds="quorate",
+    finds="quorum-device-vote",
     naming=("pve1",),
     site="quorum device",
 )
@@ -241,9 +243,9 @@ def qdevice_not_voting(site: Site) -> None:
 @defect(
     "on the last node the quorum device's daemon runs, and is not enabled: after a reset the node lacks its vote",
     "it was disabled and stopped for work, and only started again",
-    caught_by="suites/quorum/test_qdevice_loss.py::test_cluster_spares_the_quorum_device",
-    verdict="not proven",
-    finds="daemons",
+    caught_by=f"{_READY}[daemons]",
+    verdict="rejected",
+    finds="daemon-not-enabled",
     naming=("corosync-qdevice", "pve2"),
     site="quorum device",
 )

@@ -15,6 +15,8 @@ if TYPE_CHECKING:
 _ISO = "iso/debian-13.1.0-amd64-netinst.iso"
 _IN_DRIVE = "media=cdrom,size=783M"
 
+_READY = "suites/readiness/test_readiness.py::test_site_is_ready"
+
 
 def _first_guest_has(site: Site, name: str, drive: str) -> None:
     """The first HA guest has one more drive or device."""
@@ -28,8 +30,8 @@ def _first_guest_has(site: Site, name: str, drive: str) -> None:
 @defect(
     "the first HA guest has a second disk on a local storage, which no other node has",
     "a disk was added in a hurry, and the dialog proposed local-lvm",
-    caught_by="suites/storage/test_shared_storage.py::test_guests_outlast_a_silent_server[vault]",
-    verdict="not proven",
+    caught_by=f"{_READY}[disks]",
+    verdict="rejected",
     finds="disks",
     naming=("vm:101", "scsi1", "local-lvm"),
     site="nfs",
@@ -41,8 +43,8 @@ def guest_on_local_disk(site: Site) -> None:
 @defect(
     "the first HA guest's CD drive holds an image on a local storage: it cannot start elsewhere",
     "the installation medium was never taken out",
-    caught_by="suites/storage/test_shared_storage.py::test_guests_outlast_a_silent_server[vault]",
-    verdict="not proven",
+    caught_by=f"{_READY}[disks]",
+    verdict="rejected",
     finds="disks",
     naming=("vm:101", "ide2"),
     site="nfs",
@@ -61,8 +63,8 @@ def guest_with_local_iso(site: Site) -> None:
 @defect(
     "the first HA guest's CD drive holds an image that was deleted from the shared storage: it cannot start anew",
     "it was installed from there, and somebody tidied up since; the running guest does not notice",
-    caught_by="suites/storage/test_shared_storage.py::test_guests_outlast_a_silent_server[vault]",
-    verdict="not proven",
+    caught_by=f"{_READY}[disks]",
+    verdict="rejected",
     finds="disks",
     naming=("vm:101", "ide2", "pve1"),
     site="nfs",
@@ -78,8 +80,8 @@ def image_deleted(site: Site) -> None:
 @defect(
     "the first HA guest has a PCI device of its node",
     "a card was passed through for a test, without a mapping for the other nodes",
-    caught_by="suites/storage/test_shared_storage.py::test_guests_outlast_a_silent_server[vault]",
-    verdict="not proven",
+    caught_by=f"{_READY}[disks]",
+    verdict="rejected",
     finds="disks",
     naming=("vm:101", "pve1", "hostpci0", "0000:3b:00.0"),
     site="nfs",
@@ -91,8 +93,8 @@ def guest_with_passthrough(site: Site) -> None:
 @defect(
     "the storage that guests lie on is not given to the last node, where HA may start them",
     "the node was added later, and `nodes` of the storage was not",
-    caught_by="suites/storage/test_shared_storage.py::test_guests_outlast_a_silent_server[vault]",
-    verdict="not proven",
+    caught_by=f"{_READY}[disks]",
+    verdict="rejected",
     finds="disks",
     naming=("vm:101", "scsi0", "pve3"),
     site="nfs",
@@ -108,8 +110,8 @@ def storage_not_everywhere(site: Site) -> None:
     "the last node's thin pool is 97 % full: whoever writes to it stands still before long",
     "disks were promised more than there is, and deleted files are never trimmed",
     caught_by="suites/readiness/test_readiness.py::test_storages_are_sound[room]",
-    verdict="rejected",
-    finds="room",
+    verdict="accepted",
+    finds="storage-nearly-full",
     naming=("pve3",),
     site="all storages",
 )
@@ -149,8 +151,8 @@ def mirror_lacks_a_disk(site: Site) -> None:
 @defect(
     "the first HA guest has a disk in a directory that is called shared, and is another one on each node",
     "somebody ticked `shared` to make a migration start, or one node's /etc/fstab lacks the mount",
-    caught_by="suites/storage/test_shared_storage.py::test_guests_outlast_a_silent_server[vault]",
-    verdict="not proven",
+    caught_by=f"{_READY}[disks]",
+    verdict="rejected",
     finds="disks",
     naming=("vm:101", "scsi1", "pve2", "local:101/vm-101-disk-1.qcow2"),
     site="nfs",
@@ -173,8 +175,8 @@ def shared_in_name_only(site: Site) -> None:
 @defect(
     "a replication job is configured, and has never run",
     "its schedule never comes, or pvescheduler does not run",
-    caught_by="suites/storage/test_replication_failover.py::test_failover_to_a_replica[other-1]",
-    verdict="not proven",
+    caught_by=f"{_READY}[replicas]",
+    verdict="rejected",
     finds="replicas",
     site="replicas",
 )
@@ -185,8 +187,8 @@ def replication_never_ran(site: Site) -> None:
 @defect(
     "a replication job has failed for hours",
     "source and target have no snapshot in common any more",
-    caught_by="suites/storage/test_replication_failover.py::test_failover_to_a_replica[other-1]",
-    verdict="not proven",
+    caught_by=f"{_READY}[replicas]",
+    verdict="rejected",
     finds="replicas",
     naming=("No common base snapshot",),
     site="replicas",
@@ -201,8 +203,8 @@ def replication_failing(site: Site) -> None:
 @defect(
     "a replica lies on another node than those on which HA may start the guest",
     "the rule was changed and the job was not",
-    caught_by="suites/storage/test_replication_failover.py::test_failover_to_a_replica[other-1]",
-    verdict="not proven",
+    caught_by=f"{_READY}[disks]",
+    verdict="rejected",
     finds="disks",
     naming=("vm:101", "pve2", "scsi0"),
     site="replicas",
@@ -252,8 +254,8 @@ def replicas_tidied_away(site: Site) -> None:
 @defect(
     "the first replicated guest has a disk that is left out of its replication, so it cannot start elsewhere",
     "the disk was made for scratch data, with replicate=0, and now the system needs it",
-    caught_by="suites/storage/test_replication_failover.py::test_failover_to_a_replica[other-1]",
-    verdict="not proven",
+    caught_by=f"{_READY}[disks]",
+    verdict="rejected",
     finds="disks",
     naming=("vm:101", "scsi1", "replicate=0"),
     site="replicas",

@@ -10,7 +10,8 @@ if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
     from pytest_pveha.sim.world.model import Guest, Node
 
-_POWER_LOSS = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]"
+
+_READY = "suites/readiness/test_readiness.py::test_site_is_ready"
 
 
 def _first_guest_is_set(site: Site, **settings: str) -> None:
@@ -34,8 +35,8 @@ def _first_node_has(site: Site, wanted: str, text: str = "\n") -> None:
 @defect(
     "the first HA guest's QEMU reads a file that its own node alone has",
     "`args` was the only way to hand over its Ignition file, which was copied to one node",
-    caught_by=_POWER_LOSS,
-    verdict="not proven",
+    caught_by=f"{_READY}[needs]",
+    verdict="rejected",
     finds="needs",
     naming=("vm:101", "/srv/web.ign", "pve2"),
 )
@@ -47,8 +48,8 @@ def argument_names_local_file(site: Site) -> None:
 @defect(
     "the first HA guest has a serial port of its node, where a modem is plugged in",
     "it sends the text messages of the monitoring, and was put under HA later",
-    caught_by=_POWER_LOSS,
-    verdict="not proven",
+    caught_by=f"{_READY}[disks]",
+    verdict="rejected",
     finds="disks",
     naming=("vm:101", "pve1", "serial1", "/dev/ttyUSB0"),
 )
@@ -59,8 +60,8 @@ def serial_port_of_one_node(site: Site) -> None:
 @defect(
     "the first HA guest's memory is bound to its node's second processor, and the other nodes have one",
     "it was tuned on the largest node",
-    caught_by=_POWER_LOSS,
-    verdict="not proven",
+    caught_by=f"{_READY}[needs]",
+    verdict="rejected",
     finds="needs",
     naming=("vm:101", "/sys/devices/system/node/node1", "numa0", "pve2"),
 )
@@ -72,8 +73,8 @@ def memory_of_second_processor(site: Site) -> None:
 @defect(
     "the first HA container keeps its data in a folder of its node's own disk",
     "an `lxc.mount.entry` of the days before mount points; elsewhere it starts with an empty folder, or not at all",
-    caught_by=_POWER_LOSS,
-    verdict="not proven",
+    caught_by=f"{_READY}[needs]",
+    verdict="rejected",
     finds="needs",
     naming=("ct:101", "/srv/mail", "lxc.mount.entry", "pve1"),
     site="full nodes",
@@ -86,8 +87,8 @@ def container_in_local_folder(site: Site) -> None:
 @defect(
     "the first HA guest's cloud-init drive is on a local storage: once recovered, it cannot migrate home",
     "the template's drive was on local-lvm; the old drive at home is in the new one's way",
-    caught_by=_POWER_LOSS,
-    verdict="not proven",
+    caught_by=f"{_READY}[way-home]",
+    verdict="rejected",
     finds="way-home",
     naming=("vm:101", "ide2", "local-lvm"),
 )
@@ -102,8 +103,8 @@ def cloud_init_drive_in_the_way(site: Site) -> None:
 @defect(
     "a snapshot of the first HA guest has its memory on a local storage: once recovered, it cannot migrate home",
     "somebody took it with RAM before an update, and the dialog chose the storage",
-    caught_by=_POWER_LOSS,
-    verdict="not proven",
+    caught_by=f"{_READY}[way-home]",
+    verdict="rejected",
     finds="way-home",
     naming=("vm:101", "before-update", "local-lvm"),
 )
@@ -121,8 +122,8 @@ def snapshot_left_behind(site: Site) -> None:
 @defect(
     "a disk that was detached from the first HA guest lies on a local storage: once recovered, it cannot migrate home",
     "it was moved to the shared storage, and the old disk was kept as `unused0`",
-    caught_by=_POWER_LOSS,
-    verdict="not proven",
+    caught_by=f"{_READY}[way-home]",
+    verdict="rejected",
     finds="way-home",
     naming=("vm:101", "unused0", "local-lvm"),
 )
@@ -136,8 +137,8 @@ _FEATURES = " sse4_1 sse4_2 ssse3 popcnt pclmulqdq xsave f16c fsgsbase rdrand bm
 @defect(
     "the first HA guest has a processor of a named type, which the last node's older processor is not",
     "the type was chosen after the two new servers, and the old one stayed in the cluster",
-    caught_by=_POWER_LOSS,
-    verdict="not proven",
+    caught_by=f"{_READY}[needs]",
+    verdict="rejected",
     finds="needs",
     naming=("vm:101", "Haswell-noTSX", "bmi2", "pve3"),
 )
@@ -153,8 +154,8 @@ def named_processor_type(site: Site) -> None:
 @defect(
     "the first HA guest's machine type is newer than the last node's QEMU",
     "an upgrade was interrupted after two of three nodes, and the guest was created since",
-    caught_by=_POWER_LOSS,
-    verdict="not proven",
+    caught_by=f"{_READY}[needs]",
+    verdict="rejected",
     finds="needs",
     naming=("vm:101", "pc-q35-10.1", "pve3"),
 )
@@ -166,8 +167,8 @@ def machine_type_of_newer_qemu(site: Site) -> None:
 @defect(
     "the first HA guest uses a mapped USB key, which is plugged into two of three nodes",
     "the mapping names a port of each node, and the third key was lent to somebody",
-    caught_by=_POWER_LOSS,
-    verdict="not proven",
+    caught_by=f"{_READY}[needs]",
+    verdict="rejected",
     finds="needs",
     naming=("vm:101", "pve3"),
 )

@@ -14,6 +14,8 @@ if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
     from pytest_pveha.sim.world.model import Guest, Node
 
+_READY = "suites/readiness/test_readiness.py::test_site_is_ready"
+
 
 def _guest_has(site: Site, guest: Guest, pattern: str, text: str) -> None:
     """The card of that VM is configured otherwise: the text stands where the pattern was."""
@@ -50,8 +52,8 @@ def undo_store_read_only(site: Site) -> None:
 @defect(
     "the first HA guest is paused: HA calls it started, its process is there, and nobody gets an answer",
     "its storage ran full, or somebody paused it for a snapshot and forgot",
-    caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
-    verdict="not proven",
+    caught_by=f"{_READY}[answering]",
+    verdict="rejected",
     finds="answering",
     naming=("vm:101",),
 )
@@ -68,9 +70,9 @@ def ha_guest_paused(site: Site) -> None:
 @defect(
     "the last node's LRM runs, and is not enabled: after a reset the node guards and starts nothing",
     "it was disabled and stopped for work, and only started again",
-    caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
-    verdict="not proven",
-    finds="daemons",
+    caught_by=f"{_READY}[daemons]",
+    verdict="rejected",
+    finds="daemon-not-enabled",
     naming=("pve-ha-lrm", "pve3"),
 )
 def lrm_not_enabled(site: Site) -> None:
@@ -93,7 +95,7 @@ def ring_token_differs(site: Site) -> None:
     "failback is off for every HA guest: one that was recovered elsewhere stays there, whatever its rule prefers",
     "it was switched off for a maintenance window, or came with an old group's nofailback",
     caught_by="suites/readiness/test_readiness.py::test_guests_are_brought_home",
-    verdict="rejected",
+    verdict="accepted",
     finds="homes",
     naming=("vm:101", "pve1"),
     site="all storages",
@@ -136,7 +138,7 @@ def watchdog_fired_last_night(site: Site) -> None:
     "the last node is set to its BMC's watchdog, and has the kernel's own, which hangs with its kernel",
     "softdog was loaded by something else before the multiplexer began, which then takes what is there",
     caught_by="suites/readiness/test_readiness.py::test_nodes_are_as_they_are_meant[watchdogs]",
-    verdict="rejected",
+    verdict="accepted",
     finds="watchdogs",
     naming=("pve3", "ipmi_watchdog"),
     site="all storages",
@@ -150,7 +152,7 @@ def softdog_came_first(site: Site) -> None:
     "the last node's processor is older than that of the first HA guest's node, which the guest has as it is",
     "the cluster grew over the years, and `host` was the fastest type to choose",
     caught_by="suites/readiness/test_readiness.py::test_nodes_are_as_they_are_meant[processors]",
-    verdict="rejected",
+    verdict="accepted",
     finds="processors",
     naming=("vm:101", "pve1", "pve3", "avx2"),
     site="all storages",
@@ -169,8 +171,8 @@ def older_processor(site: Site) -> None:
 @defect(
     "the first HA guest is plugged into a bridge that its own node alone has: it cannot start elsewhere",
     "a bridge was added for it by hand, and the other nodes were forgotten",
-    caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
-    verdict="not proven",
+    caught_by=f"{_READY}[needs]",
+    verdict="rejected",
     finds="needs",
     naming=("vm:101", "vmbr1", "pve2", "pve3"),
 )
@@ -200,8 +202,8 @@ def vlan_not_everywhere(site: Site) -> None:
 @defect(
     "the card behind the last node's bridge has no link: what starts there answers nobody",
     "its cable was pulled while no guest ran there, and the cluster's own networks go over other cards",
-    caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
-    verdict="not proven",
+    caught_by=f"{_READY}[needs]",
+    verdict="rejected",
     finds="needs",
     naming=("vm:101", "vmbr0", "pve3"),
 )
@@ -236,8 +238,8 @@ def large_packets_lost(site: Site) -> None:
 @defect(
     "a change of the last node's network waits for its next boot, after which it has another one",
     "somebody edited it in the web interface, thought better of it, and never pressed revert",
-    caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
-    verdict="not proven",
+    caught_by=f"{_READY}[boot]",
+    verdict="rejected",
     finds="boot",
     naming=("pve3", "/etc/network/interfaces.new"),
 )
@@ -249,9 +251,9 @@ def network_change_waits(site: Site) -> None:
 @defect(
     "the last node's /etc/fstab names a disk that is no longer there: its next boot ends in emergency mode",
     "a disk for backups was pulled years ago, and its line has no `nofail`",
-    caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
-    verdict="not proven",
-    finds="boot",
+    caught_by=f"{_READY}[boot]",
+    verdict="rejected",
+    finds="boot-disk-missing",
     naming=("pve3", "/mnt/scratch"),
 )
 def boot_disk_gone(site: Site) -> None:
@@ -264,7 +266,7 @@ def boot_disk_gone(site: Site) -> None:
     "backups, images or a log filled it, and nothing that runs has minded yet",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="not proven",
-    finds="room",
+    finds="node-disk-full",
     naming=("pve3",),
 )
 def root_disk_full(site: Site) -> None:
@@ -274,8 +276,8 @@ def root_disk_full(site: Site) -> None:
 @defect(
     "the last node knows its own name at 127.0.1.1 alone: it would not join the cluster again after a boot",
     "Debian's installer wrote /etc/hosts so, or somebody edited it after the node had joined",
-    caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
-    verdict="not proven",
+    caught_by=f"{_READY}[own-names]",
+    verdict="rejected",
     finds="own-names",
     naming=("pve3", "pve-cluster", "127.0.1.1"),
 )
@@ -327,8 +329,8 @@ def ha_disarmed(site: Site) -> None:
 @defect(
     "HA moves guests by itself whenever the nodes' load is uneven",
     "somebody switched automatic rebalancing on after the update to Proxmox VE 9.2",
-    caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
-    verdict="not proven",
+    caught_by=f"{_READY}[unmoved]",
+    verdict="accepted",
     finds="unmoved",
 )
 def load_evened_out(site: Site) -> None:

@@ -12,8 +12,9 @@ if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
 
 _POWER_LOSS = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]"
-_EARLY = "suites/readiness/test_readiness.py::test_site_is_ready[early-warnings]"
 _ERROR, _WARNING = 3, 4
+
+_READY = "suites/readiness/test_readiness.py::test_site_is_ready"
 
 
 def _wrote(site: Site, program: str, text: str, priority: int, *hours: float) -> None:
@@ -37,8 +38,8 @@ def _wrote(site: Site, program: str, text: str, priority: int, *hours: float) ->
 @defect(
     "a disk of the last node says that it is about to fail",
     "smartd writes it to the log every half an hour, and mails it to root, whose mail nobody reads",
-    caught_by=_POWER_LOSS,
-    verdict="not proven",
+    caught_by=f"{_READY}[warnings]",
+    verdict="rejected",
     finds="warnings",
     naming=("pve3", "/dev/sda", "FAILED"),
 )
@@ -50,8 +51,8 @@ def disk_about_to_fail(site: Site) -> None:
 @defect(
     "the last node's database of the cluster file system is damaged: it runs on, and does not start again",
     "the disk below it lied about what it had written when the power failed",
-    caught_by=_POWER_LOSS,
-    verdict="not proven",
+    caught_by=f"{_READY}[warnings]",
+    verdict="rejected",
     finds="warnings",
     naming=("pve3",),
 )
@@ -63,8 +64,8 @@ def cluster_database_damaged(site: Site) -> None:
 @defect(
     "the last node's network card hangs now and then, and recovers within seconds",
     "its driver and the offloading of segments do not get on; backups bring it about",
-    caught_by=_EARLY,
-    verdict="rejected",
+    caught_by=f"{_READY}[early-warnings]",
+    verdict="accepted",
     finds="early-warnings",
     naming=("pve3",),
     long=True,
@@ -76,8 +77,8 @@ def card_hangs_at_night(site: Site) -> None:
 @defect(
     "the last node's corosync hears its token late every night",
     "backups go over the network that corosync uses",
-    caught_by=_EARLY,
-    verdict="rejected",
+    caught_by=f"{_READY}[early-warnings]",
+    verdict="accepted",
     finds="early-warnings",
     naming=("pve3",),
     long=True,
