@@ -137,7 +137,7 @@ def lost_cards(node: Node, deadline: Deadline) -> tuple[list[str], list[str]]:
         if now is None and (heirs or card in hotplugged(interfaces)):
             continue
         if now is None and all_known and not any(pin.name == card and not pin.addresses for pin in own):
-            lost.append(f"{user} needs {card}, which no card is called")
+            lost.append(f"{user} needs {card}, which no NIC is called")
         elif now is None or name is None or (name != now.name and coming.get(name) == name):
             uncertain.append(card)
         elif name == card or (name == now.name and card in now.names.values()):

@@ -16,7 +16,7 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe import ceph_map
 from pytest_pveha.observe.answer import Answer, cant_tell, no, wrong, yes
 from pytest_pveha.observe.ceph_map import ASK, told_by
-from pytest_pveha.observe.ceph_prediction import CephMap, without
+from pytest_pveha.observe.ceph_prediction import CephMap, Prediction, without
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.readiness.check import Check, check, unless
 from pytest_pveha.terms.finding import define
@@ -200,7 +200,7 @@ def _mon_hosts(observer: Observer) -> Answer:
     if not placed:
         return cant_tell("Ceph lists no mon")
     count = sum(len(mons) for mons in placed.values())
-    spread = f"{count} mons: " + ", ".join(f"{len(mons)} on {host}" for host, mons in sorted(placed.items()))
+    spread = "mons: " + ", ".join(f"{len(mons)} on {host}" for host, mons in sorted(placed.items()))
     most = max(len(mons) for mons in placed.values())
     if count - most <= count // 2:
         return no(spread)
@@ -319,13 +319,17 @@ def _spare_place(observer: Observer) -> Answer:
     for kind, name, osds in largest:
         loss = without(maps, osds)
         if loss.no_place:
-            details = f"without {name}: {'; '.join(loss.no_place)}"
+            details = f"without {name}, {_undersized(loss)}"
             return wrong(_spare_place.code("", details, kind=kind))
         if loss.stays_in:
             return wrong(STAYS_IN("", f"{len(loss.stays_in)} of its OSDs would not be marked out", domain=name))
     if not largest:
         return cant_tell("no rule's failure domain has OSDs")
     return yes(f"without {', '.join(name for _, name, _ in largest)} Ceph has a place for all copies")
+
+
+def _undersized(loss: Prediction) -> str:
+    return "one pool stays undersized" if len(loss.no_place) == 1 else f"{len(loss.no_place)} pools stay undersized"
 
 
 @check(
@@ -342,7 +346,8 @@ def _one_osd(observer: Observer) -> Answer:
     for osd in sorted(maps.up):
         loss = without(maps, [osd])
         if loss.no_place or loss.stays_in:
-            return no(f"without osd.{osd} of {maps.places[osd].host}: {'; '.join(loss.no_place) or 'it would stay in'}")
+            why = _undersized(loss) if loss.no_place else "Ceph would not mark it out"
+            return no(f"without osd.{osd} of {maps.places[osd].host}, {why}")
         if loss.fullest >= maps.osd_map.backfillfull:
             return no(f"without osd.{osd} its rebuild would fill an OSD to {loss.fullest:.0%}")
     return yes(f"any one of {len(maps.up)} OSDs") if maps.up else cant_tell("Ceph lists no OSD")

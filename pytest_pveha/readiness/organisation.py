@@ -81,7 +81,7 @@ def runbook(inventory: InventoryFile) -> Check:
         path, today = inventory.file(block.runbook), date_of(observer.site.clock)
         return known(path, block.acknowledged_by, block.acknowledged_on, block.revalidate_every, today)
 
-    return Check.of(STALE_RUNBOOK, "Runbook", RUNBOOK, ask)
+    return Check.of(STALE_RUNBOOK, "Current runbook", RUNBOOK, ask)
 
 
 def date_of(clock: Clock) -> date:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -11,6 +10,8 @@ import whole_run
 from stretched_site import BLOCKS, PLAYED, rooms_of
 from whole_run import ROOT, Outcome, Place
 
+from pytest_pveha.sim.defects.definition import Catch
+from tests.found import codes, subjects
 from tests.mutants.sites import SITES
 from tests.proof import in_turn
 
@@ -19,12 +20,12 @@ STRETCHED = ROOT / "suites" / "stretched"
 
 @dataclass(frozen=True)
 class Found:
-    """The check that finds what is wrong, its verdict, and the cause that is named."""
+    """The check that finds what is wrong, its verdict, and its finding."""
 
     check: str
     verdict: str
-    cause: str
-    """A regular expression."""
+    code: str
+    naming: tuple[str, ...]
     blocks: dict[str, Any] = field(default_factory=lambda: BLOCKS)
     played: dict[str, Any] = field(default_factory=lambda: PLAYED)
 
@@ -33,7 +34,8 @@ LAYOUTS = {
     "votes": Found(
         "votes",
         "rejected",
-        r"without east 5 − 3 = 2 votes are left, and 3 of 5 are needed \(east 3, west 2, quorum device 0\)",
+        "votes",
+        ("east", "3 of 5"),
         {
             **{name: block for name, block in BLOCKS.items() if name != "quorum_device"},
             "nodes": {
@@ -46,48 +48,51 @@ LAYOUTS = {
     "tiebreaker": Found(
         "tiebreaker",
         "rejected",
-        r"the quorum device is in east: with that room, its 2 nodes and the device are lost together",
+        "tiebreaker",
+        ("east",),
         {**BLOCKS, "quorum_device": {"host": "192.0.2.9", "room": "east"}},
         {**PLAYED, "paths": PLAYED["paths"][:1]},
     ),
     "arbiters": Found(
         "arbiters",
-        "rejected",
-        r"mon tie is in west, the quorum device in tie: if one of the two connections is cut as well, Ceph continues "
-        r"in one room and corosync in the other",
+        "accepted",
+        "arbiters",
+        ("west", "tie"),
         {**BLOCKS, "ceph": {"stretch_tiebreaker": "tie", "tiebreaker_room": "west"}},
     ),
     "bmc-switch": Found(
         "bmc-switch",
-        "rejected",
-        r"the BMCs go over sw-prod, 1 of 1 of which production uses too \(sw-prod carries corosync1, guest\): if it "
-        r"fails, no node can be fenced by its BMC",
+        "accepted",
+        "bmc-switch",
+        ("sw-prod", "corosync1"),
         {**BLOCKS, "networks": {**BLOCKS["networks"], "bmc": {"cidr": "198.51.100.0/24", "switch": "sw-prod"}}},
     ),
     "ring-switch": Found(
         "ring-switch",
-        "rejected",
-        r"2 of 2 corosync links go over sw-prod alone: without it all nodes lose each other",
+        "accepted",
+        "ring-switch",
+        ("sw-prod",),
         {**BLOCKS, "networks": {**BLOCKS["networks"], "corosync0": {"interface": "eno1", "switch": "sw-prod"}}},
     ),
     "power": Found(
         "power",
-        "rejected",
-        r"ups-east is the only UPS of 4 of 4 nodes, in 2 rooms: pve1 \(east\), pve2 \(east\), pve3 \(west\), "
-        r"pve4 \(west\)",
+        "accepted",
+        "power",
+        ("ups-east", "pve1", "pve4"),
         {**BLOCKS, "feeds": {"feed-east": {"ups": "ups-east"}, "feed-west": {"ups": "ups-east"}}},
     ),
     "room-fits": Found(
         "room-fits",
         "rejected",
-        r"without east its 2 HA guests need 120\.0 GiB, and \d+\.\d GiB are free \(90% of pve3, pve4 less what is "
-        r"used\): largest first, vm:101 \(60\.0 GiB\) doesn't fit anywhere: pve3 \d+\.\d GiB, pve4 \d+\.\d GiB left",
+        "room-fits",
+        ("east", "vm:101", "120.0 GiB"),
         played={**PLAYED, "guest_memory": "60 GiB"},
     ),
     "unsaid": Found(
         "power",
-        "inconclusive",
-        r"the inventory doesn't name the UPS of feed-east, feed-west; add feeds\.feed-east\.ups",
+        "accepted",
+        "not-in-inventory",
+        ("feeds.feed-east.ups",),
         {name: block for name, block in BLOCKS.items() if name != "feeds"},
     ),
 }
@@ -104,8 +109,8 @@ def test_a_wrong_layout_is_found(name: str) -> None:
         outcome = whole_run.run(inventory, here, "-m", "readiness", "-k", case, suites=STRETCHED)
         test = the_test(outcome, f"::{case}")
         assert test["verdict"] == found.verdict, test["reason"]
-        assert re.search(found.cause, test["reason"]), test["reason"]
-        assert outcome.exit_code == {"rejected": 1, "inconclusive": 6}[found.verdict], outcome.output
+        assert Catch(case, found.verdict, finds=found.code, naming=found.naming).found_in(test), test["findings"]
+        assert outcome.exit_code == {"rejected": 1, "accepted": 0}[found.verdict], outcome.output
         assert here.open_runs() == []
         assert outcome.verdict["left"]["differences"] == []
 
@@ -124,8 +129,7 @@ def test_a_site_without_backups_is_told() -> None:
     with whole_run.place() as here:
         outcome = looked_at(here, "backups", "readiness/test_readiness.py", "backup", backup={"guest": "vm:106"})
         test = the_test(outcome, "[ha-guests-backed-up]")
-        assert test["verdict"] == "rejected"
-        assert "no backup at all of vm:106" in test["reason"]
+        assert (test["verdict"], subjects(test, "ha-guests-backed-up")) == ("accepted", ["vm:106"])
 
 
 def test_a_server_nobody_calls_redundant_is_named() -> None:
@@ -134,8 +138,7 @@ def test_a_server_nobody_calls_redundant_is_named() -> None:
         blocks = {"storages": {"vault": {}}}
         outcome = looked_at(here, "nfs", "storage/test_shared_storage.py", "single_point", blocks)
         test = the_test(outcome, "no_single_point_of_failure")
-        assert test["verdict"] == "rejected"
-        assert "vault: a single server according to the inventory" in test["reason"]
+        assert (test["verdict"], codes(test)) == ("accepted", ["redundant-server"])
 
 
 def looked_at(

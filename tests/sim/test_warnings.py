@@ -1,13 +1,15 @@
-"""What logs warn of refuses no fault. Known warnings fail a readiness test of their own, unknown errors are told."""
+"""What logs warn of refuses no fault. Known patterns are warnings, and unknown errors are listed."""
 
 from __future__ import annotations
 
 import whole_run
 from whole_run import ROOT
 
+from tests.found import subjects
+
 WARNED = {
-    "card-hangs-at-night": "pve3: a network card hung (3 lines, the last at ",
-    "token-late-at-night": "pve3: corosync's token was late (3 lines, the last at ",
+    "card-hangs-at-night": "hung (3 lines, the last at ",
+    "token-late-at-night": "corosync's token was late (3 lines, the last at ",
     "unknown-errors": "unknown error on pve3 since ",
 }
 """Planted defects, and how the check names them."""
@@ -21,7 +23,7 @@ def test_warnings_are_told_and_refuse_nothing() -> None:
         outcome = whole_run.run(inventory, here, "-m", "readiness", "-k", "ready and warnings", suites=suite)
     assert outcome.test("warnings")["verdict"] == "accepted", outcome.output
     early = outcome.test("early-warnings")
-    assert early["verdict"] == "rejected"
+    assert (early["verdict"], subjects(early, "early-warnings")) == ("accepted", ["pve3"])
     assert [name for name, words in WARNED.items() if words not in early["reason"]] == ["unknown-errors"]
     (saw,) = [line.data["saw"] for line in outcome.journal if line.data.get("audit") == "warnings"]
     assert [name for name, words in WARNED.items() if words not in saw] == [], saw

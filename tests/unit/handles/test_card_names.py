@@ -121,8 +121,8 @@ LOST = {
     "rule commented out": (bridge("lan0") | nic("lan0") | {RULES: f"#{RULE}"}, "lan0, which will be called enp4s0"),
     "pin": (bridge() | nic(file="") | pinned("nic0", MAC.upper()), "enp4s0, which will be called nic0"),
     "file by path": (bridge() | nic(file=LINK, named="lan0") | {LINK: BY_PATH}, "enp4s0, which will be called lan0"),
-    "pin of a replaced NIC": (bridge("nic0") | nic() | pinned("nic0", OTHER_MAC), "nic0, which no card is called"),
-    "absent": (bridge("eno7") | nic(), "eno7, which no card is called"),
+    "pin of a replaced NIC": (bridge("nic0") | nic() | pinned("nic0", OTHER_MAC), "nic0, which no NIC is called"),
+    "absent": (bridge("eno7") | nic(), "eno7, which no NIC is called"),
 }
 UNCERTAIN = {
     "no udev": bridge() | {"links": nic()["links"]},
@@ -138,21 +138,22 @@ UNCERTAIN = {
 @pytest.mark.parametrize("case", KEPT)
 def test_a_nic_that_keeps_its_name_is_no_obstacle(case: str, tmp_path: Path) -> None:
     answer = checked(tmp_path, KEPT[case])
-    assert (answer.verdict, answer.saw) == ("yes", "every card that a network needs keeps its name")
+    assert answer.verdict == "yes"
 
 
 @pytest.mark.parametrize("case", LOST)
 def test_a_bridge_that_loses_its_nic_is_named(case: str, tmp_path: Path) -> None:
     files, lost = LOST[case]
     answer = checked(tmp_path, files)
-    assert (answer.verdict, answer.saw) == ("no", f"n1: vmbr0 needs {lost}")
+    assert [(one.level, one.subject, one.details) for one in answer.findings] == [
+        ("warning", "n1", f"vmbr0 needs {lost}")
+    ]
 
 
 @pytest.mark.parametrize("case", UNCERTAIN)
 def test_an_uncertain_name_is_reported_and_blocks_nothing(case: str, tmp_path: Path) -> None:
     answer = checked(tmp_path, UNCERTAIN[case])
-    assert answer.verdict == "yes"
-    assert "can't predict" in answer.saw
+    assert [(one.level, one.fields) for one in answer.findings] == [("warning", {"predicted": False})]
 
 
 STATIC = "auto enp4s0\niface enp4s0 inet static\n\taddress 203.0.113.1/24\n"
@@ -195,14 +196,18 @@ SDN = (
 def test_a_nic_is_seen_wherever_it_is_configured(files: dict[str, str], user: str, tmp_path: Path) -> None:
     """Links that the network's start makes itself are not missed."""
     answer = checked(tmp_path, files | nic(path="enp4s0np0"))
-    assert (answer.verdict, answer.saw) == ("no", f"n1: {user} needs enp4s0, which will be called enp4s0np0")
+    assert [one.details for one in answer.findings] == [f"{user} needs enp4s0, which will be called enp4s0np0"]
 
 
 @pytest.mark.parametrize(("scheme", "as_root"), [("v252", False), ("v257", True)])
 def test_an_old_udev_is_asked_without_privileges(scheme: str, as_root: bool, tmp_path: Path) -> None:
     """As root, udev 252 would apply the .link file's MTU and other settings to the NIC."""
     names = {"net_id.enp4s0": f"ID_NET_NAMING_SCHEME={scheme}\nID_NET_NAME_PATH=enp4s0\n"}
-    assert checked(tmp_path, bridge() | nic(file=LINK, named="lan0") | names | {LINK: BY_PATH}).verdict == "no"
+    assert (
+        checked(tmp_path, bridge() | nic(file=LINK, named="lan0") | names | {LINK: BY_PATH})
+        .findings[0]
+        .fields["predicted"]
+    )
     assert (tmp_path / "asked-as-root").exists() is as_root
 
 

@@ -143,7 +143,7 @@ def test_a_clock_is_right_only_as_far_as_it_was_measured(offset: float, error: f
 
 
 def test_another_machine_at_the_address_is_told() -> None:
-    """What calls itself otherwise is not the node; a clone is, and is a fault."""
+    """What calls itself otherwise is not the node; a clone is, with a warning."""
     assert check("themselves", *(Machine(name) for name in THREE)).verdict == "yes"
     assert check("themselves", Machine("PVE1", calls_itself="pve1")).verdict == "yes"
     other = check("themselves", Machine("pve1"), Machine("pve2", calls_itself="backup-7"))
@@ -152,7 +152,7 @@ def test_another_machine_at_the_address_is_told() -> None:
         True,
     )
     clone = check("themselves", Machine("pve1"), Machine("pve2", machine="pve1"))
-    assert (clone.verdict, clone.saw) == ("no", "pve1 and pve2 have the same machine id")
+    assert [(one.level, one.fields) for one in clone.findings] == [("warning", {"nodes": ["pve1", "pve2"]})]
 
 
 @pytest.mark.parametrize(("offset", "verdict"), [(0.5, "no"), (-7200.0, "cant_tell"), (1e9, "cant_tell")])

@@ -77,7 +77,7 @@ def judged(*rows: str) -> str:
     lines = [JournalLine(100.0 * at, *row.split(": ", 1)) for at, row in enumerate(rows)]
     if unexpected("n1", lines, []):
         return "harm"
-    return "warning" if warned("n1", unexplained({"n1": lines})["n1"]) else "quiet"
+    return "warning" if warned(unexplained({"n1": lines})["n1"]) else "quiet"
 
 
 @pytest.mark.parametrize("row", HARM.split("\n"))

@@ -8,9 +8,11 @@ from typing import Any, cast
 import pytest
 
 from pytest_pveha.clock import LiveClock
+from pytest_pveha.handles import boot
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.readiness.boot import comes_back
+from pytest_pveha.readiness.boot import comes_back, starts_all
+from pytest_pveha.terms.finding import Finding
 from pytest_pveha.wire.ssh import CommandResult
 
 FSTAB = """\
@@ -24,22 +26,22 @@ proc /proc proc defaults 0 0
 MOUNTS = "/dev/mapper/pve-root / ext4 rw,relatime 0 0\n/dev/sda2 /boot/efi vfat rw,relatime 0 0\n"
 
 
-def asked(fstab: str, *, waits: int = 2) -> tuple[str, str]:
-    """The answer of a node with that /etc/fstab, on which cmp ends with that status."""
+def asked(fstab: str, *, waits: int = 2) -> tuple[Finding, ...]:
+    """The findings of a node with that /etc/fstab, on which cmp ends with that status."""
     good, bad, now = "pveha  answered\n", "pveha  failed\n", LiveClock().now()
     said = f"{bad if waits == 2 else good}{bad if waits else good}{fstab}{good}{MOUNTS}{good}"
     ssh = SimpleNamespace(run=lambda line, **_: CommandResult(0, said.encode(), b"", now, now))
     node = Node("n1", cast("Any", ssh), None, LiveClock(), ())
     site = SimpleNamespace(clock=LiveClock(), cluster=SimpleNamespace(proxmox=True), nodes=[node])
     answer = comes_back.ask(cast("Observer", SimpleNamespace(site=site)))
-    return answer.verdict, answer.saw
+    assert answer.verdict == ("no" if answer.findings else "yes")
+    return answer.findings
 
 
 def test_a_change_of_the_network_that_was_never_applied_is_named() -> None:
     """None is there, or one that changes nothing; another one comes into force with the boot."""
-    assert [asked(FSTAB, waits=status)[0] for status in (2, 0)] == ["yes", "yes"]
-    told: Any = ("no", "n1 will apply another network configuration at its next boot (/etc/network/interfaces.new)")
-    assert asked(FSTAB, waits=1) == told
+    assert [asked(FSTAB, waits=status) for status in (2, 0)] == [(), ()]
+    assert [(found.code, found.subject) for found in asked(FSTAB, waits=1)] == [("boot", "n1")]
 
 
 @pytest.mark.parametrize(
@@ -56,6 +58,17 @@ def test_a_change_of_the_network_that_was_never_applied_is_named() -> None:
 )
 def test_a_disk_that_the_boot_waits_for_is_named(line: str, lost: str) -> None:
     """Only a disk that must be there keeps a boot from ending: no network file system, and none that may fail."""
-    verdict, saw = asked(f"{FSTAB}{line}\n")
-    assert verdict == ("no" if lost else "yes"), saw
-    assert lost in saw
+    found = [(one.code, one.subject, one.fields) for one in asked(f"{FSTAB}{line}\n")]
+    assert found == ([("boot-disk-missing", "n1", {"mounts": [lost]})] if lost else [])
+
+
+@pytest.mark.parametrize(
+    ("unit", "code", "level"), [("pve-ha-lrm.service", "boot-units", "fail"), ("motd.service", "boot-order", "warning")]
+)
+def test_an_ordering_cycle_fails_only_with_a_unit_of_the_cluster(
+    unit: str, code: str, level: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(boot, "circles", lambda node, deadline: [("a.service", "b.service"), ("own.service", unit)])
+    site = SimpleNamespace(clock=LiveClock(), cluster=SimpleNamespace(proxmox=True), nodes=[SimpleNamespace(name="n1")])
+    (found,) = starts_all.ask(cast("Observer", SimpleNamespace(site=site))).findings
+    assert (found.code, found.level, found.subject) == (code, level, "n1")

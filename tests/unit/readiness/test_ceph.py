@@ -223,14 +223,14 @@ MAPS = ("osd dump", "osd tree", "osd crush rule dump", "pg dump pgs_brief", "osd
         ),
         ("ceph-copies", each("osd dump", "pools", min_size=1), "vmdata: size 3, min_size 1"),
         ("ceph-copies", each("osd dump", "pools", size=1, min_size=1), "vmdata: size 1, min_size 1"),
-        ("ceph-mons", put("/nodes/ceph1/ceph/mon", [{"name": "a", "host": "ceph1"}]), "1 mon: without it"),
+        ("ceph-mons", put("/nodes/ceph1/ceph/mon", [{"name": "a", "host": "ceph1"}]), "mons: 1 on ceph1"),
         (
             "ceph-mons",
             put(
                 "/nodes/ceph1/ceph/mon",
                 [{"name": name, "host": f"ceph{at}"} for name, at in zip("abc", (1, 1, 2), strict=True)],
             ),
-            "3 mons, of which 2 on ceph1",
+            "2 on ceph1, 1 on ceph2",
         ),
         ("ceph-managers", put("status/mgrmap/num_standbys", 0), "there is at most one manager"),
         ("ceph-complaints", complaint("MON_CLOCK_SKEW"), "MON_CLOCK_SKEW: something of MON_CLOCK_SKEW"),
@@ -240,7 +240,7 @@ MAPS = ("osd dump", "osd tree", "osd crush rule dump", "pg dump pgs_brief", "osd
             "OSD_DOWN: muted",
         ),
         ("ceph-room", used(0.86, 3), "the fullest OSD is at 86%"),
-        ("ceph-spare-place", nothing, "rule replicated_rule finds 2 of 3 places, one in a host: it stays undersized"),
+        ("ceph-spare-place", nothing, "2 pools stay undersized"),
         ("ceph-one-osd", used(0.85, 0, 1), "would fill an OSD to"),
         ("ceph-even", grown(1, 1.5), "ceph2 holds 1.5 times as much as ceph1 (OSDs: ceph1 2, ceph2 2, ceph3 2)"),
     ],
@@ -488,7 +488,7 @@ APART = {
             APART,
             each("osd dump", "osds", cluster_addr="10.77.5.31:6805/1", public_addr="10.77.5.31:6801/1"),
             "no",
-            "osd.0, osd.1, osd.2, osd.3, osd.4, osd.5 talk to clients and to each other at one address",
+            "osd.0, osd.1, osd.2, osd.3, osd.4, osd.5 use one address",
         ),
         (
             {**APART, "ceph_cluster": {"cidr": "10.99.0.0/16", "switch": ["sw2"]}},
@@ -559,3 +559,13 @@ def test_an_erasure_coded_pool_gets_a_remedy_that_helps(
     assert found == verdict
     assert words in saw
     assert "min_size 2`" not in saw + check.advice
+
+
+@pytest.mark.parametrize(
+    ("hosts", "code"), [("12", "ceph-mons"), ("112", "ceph-mons"), ("11223", "ceph-mons-together")]
+)
+def test_mons_fail_only_if_one_host_takes_their_majority(hosts: str, code: str) -> None:
+    mons = [{"name": f"m{number}", "host": f"ceph{host}"} for number, host in enumerate(hosts)]
+    told = whole("whole")
+    put("/nodes/ceph1/ceph/mon", mons)(told)
+    assert [found.code for found in CHECKS["ceph-mons"].ask(observer(told)).findings] == [code]

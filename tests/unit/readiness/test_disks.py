@@ -52,7 +52,8 @@ def asked(config: dict[str, str], *jobs: Job, strict: str = "") -> tuple[str, st
     )
     manager: Any = SimpleNamespace(services={"vm:101": SimpleNamespace(node="n1")})
     answer = disks.ask(cast("Observer", SimpleNamespace(site=site, look=lambda: SimpleNamespace(manager=manager))))
-    return answer.verdict, answer.saw
+    assert {finding.subject for finding in answer.findings} <= {"vm:101"}
+    return answer.verdict, "; ".join(finding.details for finding in answer.findings)
 
 
 @pytest.mark.parametrize(
@@ -75,7 +76,7 @@ def test_what_is_made_anew_at_each_start_need_not_be_there(drive: str, verdict: 
 @pytest.mark.parametrize(
     ("drive", "saw"),
     [
-        ("vault:vm-101-disk-1,cache=unsafe", "scsi1 has cache=unsafe: its writes may be lost with its node"),
+        ("vault:vm-101-disk-1,cache=unsafe", "scsi1 has cache=unsafe"),
         ("backups:101/vm-101-disk-1.qcow2", "scsi1 is on backups, whose `content` no longer has images"),
         ("backups:iso/gone.iso,media=cdrom", "scsi1 is on backups, and n1 has no backups:iso/gone.iso there"),
         ("backups:iso/there.iso,media=cdrom", ""),
@@ -136,7 +137,7 @@ def test_a_storage_that_is_nearly_full_is_named(full: dict[str, float], verdict:
     ("pools", "verdict", "saw"),
     [
         ({"rpool": "ONLINE"}, "yes", "1 ZFS pools, all ONLINE"),
-        ({"rpool": "ONLINE", "tank": "DEGRADED"}, "no", "tank of n1 is DEGRADED"),
+        ({"rpool": "ONLINE", "tank": "DEGRADED"}, "no", "tank is DEGRADED"),
         ({}, "cant_tell", "no ZFS pool is listed"),
     ],
 )
@@ -158,9 +159,9 @@ def test_a_replica_lies_wherever_ha_may_start_its_guest() -> None:
     """Whatever the inventory says of replication: without a rule HA starts it on a node that has nothing of it."""
     assert asked(REPLICATED, job("n2"))[0] == "yes"
     assert asked(REPLICATED, job("n3"), strict="n1:2,n3")[0] == "yes"
-    bare = "HA may start vm:101 on n2, without a replica of its scsi0 there"
+    bare = "scsi0 has no replica on n2"
     assert asked(REPLICATED, job("n3")) == ("no", bare)
     assert asked(REPLICATED, job("n2", disabled=True)) == (
         "no",
-        "vm:101 scsi0 is on a local storage, and no job replicates vm:101",
+        "scsi0 is on a local storage, and no job replicates it",
     )

@@ -78,7 +78,9 @@ def asked(config: dict[str, str], *nodes: Node, strict: str = "", lxc: tuple[str
     )
     view = SimpleNamespace(manager=SimpleNamespace(services={"vm:101": SimpleNamespace(node="n1")}))
     answer = needs.ask(cast("Observer", SimpleNamespace(site=site, look=lambda: view)))
-    return answer.verdict, answer.saw
+    code = {"no": "needs", "cant_tell": "token-lacks-right"}.get(answer.verdict)
+    assert [(found.code, found.subject) for found in answer.findings] == ([(code, "vm:101")] if code else [])
+    return answer.verdict, answer.findings[0].details if code == "needs" else answer.saw
 
 
 @pytest.mark.parametrize(
@@ -94,7 +96,7 @@ def test_a_bridge_that_one_node_lacks_is_named() -> None:
     """Containers name theirs alike; where a strict rule keeps the guest away nothing is lacking."""
     config = {"net0": "virtio=BC:24:11:00:00:01,bridge=vmbr0", "net1": "name=eth1,bridge=vmbr9,type=veth"}
     nodes = (Node("n1", "vmbr9"), Node("n2"))
-    assert asked(config, *nodes) == ("no", "vm:101 needs bridge vmbr9, missing on n2")
+    assert asked(config, *nodes) == ("no", "it needs bridge vmbr9, missing on n2")
     assert asked(config, *nodes, strict="n1")[0] == "yes"
 
 
@@ -104,7 +106,7 @@ def test_a_hook_script_that_one_node_lacks_is_named() -> None:
     assert asked(config, Node("n1", hook=True), Node("n2", hook=True))[0] == "yes"
     assert asked(config, Node("n1", hook=True), Node("n2")) == (
         "no",
-        f"vm:101 needs hook script {HOOK}, missing on n2",
+        f"it needs hook script {HOOK}, missing on n2",
     )
 
 
@@ -118,7 +120,7 @@ def test_a_socket_that_the_hook_script_may_create_is_no_obstacle() -> None:
     verdict, saw = asked(VIRTIOFS | {"hookscript": HOOK}, *nodes)
     assert verdict == "yes"
     assert SOCKET in saw
-    assert asked(VIRTIOFS, *nodes) == ("no", f"vm:101 needs {SOCKET} (args), missing on n2")
+    assert asked(VIRTIOFS, *nodes) == ("no", f"it needs {SOCKET} (args), missing on n2")
     assert asked({"args": "-kernel /srv/own", "hookscript": HOOK}, *nodes)[0] == "no"
 
 
@@ -152,7 +154,7 @@ def test_a_file_for_cloud_init_that_one_node_lacks_is_named() -> None:
     drive = {"ide2": "vault:vm-101-cloudinit,media=cdrom"}
     config = {"cicustom": f"user={HOOK},network={HOOK}"}
     nodes = Node("n1", hook=True), Node("n2")
-    assert asked({**config, **drive}, *nodes) == ("no", f"vm:101 needs cloud-init file {HOOK}, missing on n2")
+    assert asked({**config, **drive}, *nodes) == ("no", f"it needs cloud-init file {HOOK}, missing on n2")
     assert asked(config, *nodes)[0] == "yes"
 
 
@@ -160,7 +162,7 @@ def test_a_bridge_without_a_link_is_named() -> None:
     """Its card's cable is out, and guests' own cards lead nowhere; where no node's bridge leads out that is meant."""
     config = {"net0": "virtio=BC:24:11:00:00:01,bridge=vmbr0"}
     pulled = Node("n2", links=PULLED + GUESTS)
-    assert asked(config, Node("n1"), pulled) == ("no", "vm:101 needs a link behind bridge vmbr0, missing on n2")
+    assert asked(config, Node("n1"), pulled) == ("no", "it needs a link behind bridge vmbr0, missing on n2")
     assert asked(config, Node("n1", links=PULLED), pulled)[0] == "yes"
 
 
@@ -192,22 +194,20 @@ def test_a_bridge_without_a_link_is_named() -> None:
 )
 def test_what_keeps_a_guest_from_starting_on_a_smaller_node(config: dict[str, str], lacks: str) -> None:
     """QEMU is not started with more processors than there are, nor with what they cannot do; a container is."""
-    told = ("no", f"vm:101 needs {lacks}, missing on n2") if lacks else ("yes", ANY)
+    told = ("no", f"it needs {lacks}, missing on n2") if lacks else ("yes", ANY)
     assert asked(config, Node("n1"), Node("n2")) == told
 
 
 def test_more_processors_than_its_own_node_has_keep_a_guest_from_starting_anywhere() -> None:
     """It runs on with what it had before somebody changed its configuration."""
-    lacks = "vm:101 needs 64 processors, missing on"
+    lacks = "it needs 64 processors, missing on"
     assert asked({"cores": "64"}, Node("n1"), Node("n2")) == ("no", f"{lacks} n1; {lacks} n2")
 
 
 def test_a_mapping_that_is_not_shown_is_no_answer() -> None:
     """PVE leaves out what the token may not see."""
-    assert asked({"hostpci0": "mapping=other"}, Node("n1")) == (
-        "cant_tell",
-        "pci mapping other of vm:101 isn't visible to our token (Mapping.Audit)",
-    )
+    verdict, saw = asked({"hostpci0": "mapping=other"}, Node("n1"))
+    assert (verdict, "pci mapping other" in saw) == ("cant_tell", True)
 
 
 @pytest.mark.parametrize(

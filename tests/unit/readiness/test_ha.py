@@ -102,24 +102,26 @@ def services(**states: str) -> Answer:
     )
 
 
+def found(answer: Answer) -> list[tuple[str, str]]:
+    assert (answer.verdict == "yes") == (not answer.findings)
+    return [(finding.code, finding.subject) for finding in answer.findings]
+
+
 @pytest.mark.parametrize(
-    ("states", "verdict", "word"),
+    ("states", "code"),
     [
-        ({"vm_101": "started", "vm_102": "started"}, "yes", "2 services"),
-        ({"vm_101": "started", "vm_102": "ignored"}, "no", "vm:102 is ignored, so HA ignores it"),
-        ({"vm_101": "started", "vm_102": "disabled"}, "no", "vm:102 is disabled"),
-        ({"vm_101": "started", "vm_102": "error"}, "no", "vm:102 error"),
-        ({"vm_101": "started"}, "no", "vm:102 is not managed by HA"),
-        ({"vm_101": "started", "vm_102": "queued"}, "no", "vm:102 queued"),
-        # not in the inventory: somebody's wish
-        ({"vm_101": "started", "vm_102": "started", "vm_103": "ignored"}, "yes", "2 services"),
+        ({"vm_102": "started"}, ""),
+        ({"vm_102": "ignored"}, "guest-unmanaged"),
+        ({"vm_102": "disabled"}, "guest-unmanaged"),
+        ({"vm_102": "error"}, "services"),
+        ({}, "guest-unmanaged"),
+        ({"vm_102": "queued"}, "services"),
+        ({"vm_102": "started", "vm_103": "ignored"}, ""),  # not in the inventory: somebody's wish
     ],
 )
-def test_a_guest_that_matters_is_in_the_hands_of_ha(states: dict[str, str], verdict: str, word: str) -> None:
+def test_a_guest_that_matters_is_in_the_hands_of_ha(states: dict[str, str], code: str) -> None:
     """A guest that is started with its node only, or that HA was told to leave alone, would stay down."""
-    answer = services(**states)
-    assert answer.verdict == verdict
-    assert word in answer.saw
+    assert found(services(vm_101="started", **states)) == ([(code, "vm:102")] if code else [])
 
 
 def ruled(**rule: str) -> Rules:
@@ -181,12 +183,12 @@ def test_a_rule_that_ha_leaves_aside_is_named_and_binds_nobody() -> None:
         (ruled(nodes="n1:2,n2"), "n1", ""),
         (ruled(nodes="n1:2,n2"), None, ""),
         (Rules({}, None, {"vm:101": {"failback": "0"}}), "n1", ""),  # nothing binds it: it stays, as is usual
-        (ruled(nodes="n1:2,n2"), "n2", "which the inventory prefers: its rule wants it on n1"),
-        (replace(ruled(nodes="n1"), resources={"vm:101": {"failback": "0"}}), "n1", "prefers: its failback is off"),
+        (ruled(nodes="n1:2,n2"), "n2", "its rule wants it on n1"),
+        (replace(ruled(nodes="n1"), resources={"vm:101": {"failback": "0"}}), "n1", "its failback is off"),
         (
             Rules(None, {"home": {"nodes": "n1", "nofailback": "1"}}, {"vm:101": {"group": "home"}}),
             "n1",
-            "vm:101 isn't moved back to n1, which the inventory prefers: its failback is off",
+            "its failback is off",
         ),
     ],
 )
@@ -197,7 +199,8 @@ def test_a_rule_that_does_not_bring_a_guest_where_it_should_be_is_named(
     guests = (SimpleNamespace(sid="vm:101", preferred_node=preferred),)
     cluster = SimpleNamespace(ha_rules=lambda deadline: rules)
     answer = ask("homes", cluster=cluster, guests=guests, nodes=SimpleNamespace(names=NODES))
-    assert (answer.verdict, told in answer.saw) == ("no" if told else "yes", True)
+    wanted = [("vm:101", "warning", {"node": preferred}, told)] if told else []
+    assert [(one.subject, one.level, one.fields, one.details) for one in answer.findings] == wanted
 
 
 def test_a_lock_that_holds_a_service_up_is_named() -> None:
@@ -211,25 +214,25 @@ def test_a_lock_that_holds_a_service_up_is_named() -> None:
     site = SimpleNamespace(clock=CLOCK, cluster=cluster, guests=SimpleNamespace(sids=("vm:101",)))
     check = next(check for check in CHECKS if check.name == "services")
     answer = check.ask(cast("Observer", SimpleNamespace(site=site, look=lambda: SimpleNamespace(manager=manager))))
-    assert (answer.verdict, answer.saw) == ("no", "vm:101 migrate, locked (migrate)")
+    assert [(one.subject, one.details) for one in answer.findings] == [("vm:101", "migrate, locked (migrate)")]
     assert "qm unlock" in check.advice
 
 
 @pytest.mark.parametrize(
-    ("found", "verdict", "told"),
+    ("addresses", "verdict", "told"),
     [
         ({"10.0.0.1"}, "yes", "others reach"),
         ({"127.0.1.1", "10.0.0.1"}, "yes", "others reach"),
-        ({"127.0.1.1"}, "no", "n1 resolves its own name to 127.0.1.1: pve-cluster would not start there"),
+        ({"127.0.1.1"}, "no", "to 127.0.1.1"),
         ({"::1"}, "no", "to ::1"),
-        (set(), "no", "n1 resolves its own name to nothing"),
+        (set(), "no", "to nothing"),
     ],
 )
-def test_a_node_that_would_not_join_after_a_boot_is_named(found: set[str], verdict: str, told: str) -> None:
+def test_a_node_that_would_not_join_after_a_boot_is_named(addresses: set[str], verdict: str, told: str) -> None:
     """pmxcfs takes the first address that is not a loopback's, and does not start without one."""
-    nodes = [SimpleNamespace(name="n1", named_at=lambda deadline: frozenset(found))]
+    nodes = [SimpleNamespace(name="n1", named_at=lambda deadline: frozenset(addresses))]
     answer = ask("own-names", nodes=nodes, cluster=SimpleNamespace(proxmox=True))
-    assert answer.verdict == verdict
+    assert found(answer) == ([("own-names", "n1")] if verdict == "no" else [])
     assert told in answer.saw
 
 
@@ -288,7 +291,7 @@ def test_a_silent_node_is_waited_for_once(error: SiteError, times: int) -> None:
 @pytest.mark.parametrize(
     ("agent", "verdict", "saw"),
     [
-        (None, "yes", "1 guests answer"),
+        (None, "yes", "1 guests respond"),
         (AgentAway("QEMU guest agent is not running"), "no", "agent:vm:101: no answer"),
         (
             AuthRefused("403 Permission check failed."),
@@ -320,4 +323,5 @@ def test_who_is_asked_inside_must_answer_before_anything_is_broken(
         guests=(Guest("vm:101", "gold", None, (), agent=True), Guest("vm:102", "gold", None, ())),
         inside=lambda sid, node: SimpleNamespace(ping=ping),
     )
-    assert (answer.verdict, answer.saw) == (verdict, saw)
+    assert (answer.verdict, answer.saw.endswith(saw)) == (verdict, True)
+    assert found(answer) == ([] if agent is None else [("answering", "vm:101")])

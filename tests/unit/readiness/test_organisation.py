@@ -54,19 +54,20 @@ def test_fencing_has_switches_of_its_own(tmp_path: Path, networks: dict[str, str
 
 
 @pytest.mark.parametrize(
-    ("networks", "why"),
+    ("networks", "key"),
     [
         ({}, "networks.bmc.switch"),
         ({"bmc": "", "guest": "sw1"}, "networks.bmc.switch"),
-        ({"bmc": "oob", "guest": "", "corosync0": "ring"}, "which switch guest uses"),
-        ({"bmc": "oob"}, "no network but the BMCs'"),
+        ({"bmc": "oob", "guest": "", "corosync0": "ring"}, "networks.guest.switch"),
+        ({"bmc": "oob"}, "networks.NAME.switch"),
     ],
 )
-def test_what_the_inventory_does_not_say_is_no_answer(tmp_path: Path, networks: dict[str, str], why: str) -> None:
+def test_what_the_inventory_does_not_say_is_a_warning(tmp_path: Path, networks: dict[str, str], key: str) -> None:
     """No network is taken to be apart because nobody wrote down where it goes."""
-    found = organisation.fence_network(site(tmp_path, _networks(networks)))
-    assert isinstance(found, str)
-    assert why in found
+    check = organisation.fence_network(site(tmp_path, _networks(networks)))
+    assert isinstance(check, Check)
+    (found,) = check.ask(at(NOW)).findings
+    assert (found.code, found.level, found.fields["keys"]) == ("not-in-inventory", "warning", key)
 
 
 def _networks(networks: dict[str, str]) -> str:
@@ -89,7 +90,8 @@ organisation:
 
 def test_the_runbook_is_there_and_known(tmp_path: Path) -> None:
     """Yes with its checksum; no without the file, with an empty one, and when the acknowledgement is too old."""
-    assert isinstance(organisation.runbook(site(tmp_path)), str)
+    (unnamed,) = organisation.runbook(site(tmp_path)).ask(at(NOW)).findings
+    assert (unnamed.code, unnamed.level) == ("no-runbook", "warning")
     check = organisation.runbook(site(tmp_path, ORGANISATION))
     assert answer(check)[0] == "no"
     for nothing in (b"\n", b"\xef\xbb\xbf\r\n"):
@@ -147,4 +149,4 @@ def test_nothing_is_repeated_where_nothing_was(tmp_path: Path) -> None:
     """The first run repeats nothing, and without an interval nobody knows what would be late."""
     none: Any = dict
     assert "no earlier run" in str(organisation.repeated(site(tmp_path, ORGANISATION), None, none, repeats=True))
-    assert "no organisation block" in str(organisation.repeated(site(tmp_path), None, none, repeats=True))
+    assert "revalidate_every" in str(organisation.repeated(site(tmp_path), None, none, repeats=True))

@@ -45,4 +45,5 @@ def test_features_that_the_other_node_lacks_are_named(cpu: str, home: str, other
     view = SimpleNamespace(manager=SimpleNamespace(services={"vm:101": SimpleNamespace(node="n1")}))
     answer = alike._processors.ask(cast("Any", SimpleNamespace(site=site, look=lambda: view)))
     assert answer.verdict == ("no" if lacking else "yes")
-    assert not lacking or answer.saw == f"vm:101 may use features of n1 that n2 lacks: {lacking}"
+    found = [(one.subject, one.level, f"({lacking})" in one.details) for one in answer.findings]
+    assert found == ([("vm:101", "warning", True)] if lacking else [])

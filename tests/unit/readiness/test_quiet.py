@@ -9,6 +9,7 @@ import pytest
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.handles.node import ClockOffset
+from pytest_pveha.observe.answer import Answer
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.quiet import quiet
 
@@ -18,7 +19,7 @@ AHEAD = 10.0
 LINE = "{at:.6f} n1 watchdog-mux[700]: client (PID 1021) watchdog {what}\n"
 
 
-def asked(*lines: tuple[float, str], tested: float = 0.0) -> tuple[str, str]:
+def asked(*lines: tuple[float, str], tested: float = 0.0) -> Answer:
     """The answer where the node wrote these so many seconds before this run began, and a run ended then."""
     text = "".join(LINE.format(at=BEGAN + AHEAD - before, what=what) for before, what in lines)
     told = text or LINE.format(at=BEGAN - 9e6, what="is fed")
@@ -32,20 +33,23 @@ def asked(*lines: tuple[float, str], tested: float = 0.0) -> tuple[str, str]:
     )
     site = SimpleNamespace(clock=LiveClock(), cluster=SimpleNamespace(proxmox=True), nodes=[node])
     check = quiet(BEGAN - tested if tested else 0.0, BEGAN)
-    answer = check.ask(cast("Observer", SimpleNamespace(site=site)))
-    return answer.verdict, answer.saw
+    return check.ask(cast("Observer", SimpleNamespace(site=site)))
 
 
 def test_a_watchdog_that_fired_at_night_is_named() -> None:
-    """The last line with its time by our clock, and how many there were."""
-    assert asked((50460, "is about to expire"), (50450, "expired - disable watchdog updates")) == (
-        "no",
-        "n1 at 2025-12-21 00:59 UTC: client (PID 1021) watchdog expired - disable watchdog updates, and 1 lines before",
-    )
+    """The line has its time by our clock."""
+    (found,) = asked((50460, "is about to expire"), (50450, "expired - disable watchdog updates")).findings
+    assert (found.code, found.level, found.subject) == ("watchdogs-quiet", "fail", "n1")
+    assert "2025-12-21 00:59 UTC: client (PID 1021) watchdog expired" in found.details
+
+
+def test_a_watchdog_that_nearly_fired_is_a_warning() -> None:
+    (found,) = asked((50460, "is about to expire")).findings
+    assert (found.code, found.level, found.subject) == ("watchdog-nearly-fired", "warning", "n1")
 
 
 @pytest.mark.parametrize("before", [700000.0, 7200.0, -30.0])
 def test_what_a_run_did_is_no_news(before: float) -> None:
     """Before the last run ended, an hour ago, or since this one began; nor what is older than a week."""
-    assert asked((before, "expired - disable watchdog updates"), tested=3600.0)[0] == "yes"
-    assert asked((700000.0, "expired - disable watchdog updates"))[0] == "yes"
+    assert asked((before, "expired - disable watchdog updates"), tested=3600.0).verdict == "yes"
+    assert asked((700000.0, "expired - disable watchdog updates")).verdict == "yes"

@@ -29,19 +29,19 @@ def test_each_kind_is_told_once_with_its_newest_line() -> None:
     """What comes one at a time on a healthy cluster is told when there is more of it."""
     lines = wrote("corosync", "  [TOTEM ] Token has not been received in 2737 ms", 9, 3)
     lines += wrote("corosync", "  [TOTEM ] Retransmit List: 1", 2)
-    assert warned("n1", lines) == [
-        "n1: corosync's token was late (2 lines, the last at 2025-12-21 12:00 UTC: "
+    assert warned(lines) == [
+        "corosync's token was late (2 lines, the last at 2025-12-21 12:00 UTC: "
         "corosync: [TOTEM ] Token has not been received in 2737 ms)"
     ]
 
 
 def test_a_fault_is_refused_while_it_would_surely_do_harm() -> None:
     """smartd repeats its warning every half an hour: where it no longer does, the disk was replaced."""
-    assert grave("n1", wrote("smartd", SMART, 30, 0.4), NOW) == [
-        f"n1: a disk says that it is about to fail: smartd: {SMART}, at 2025-12-21 14:36 UTC"
+    assert grave(wrote("smartd", SMART, 30, 0.4), NOW) == [
+        f"a disk says that it is about to fail: smartd: {SMART}, at 2025-12-21 14:36 UTC"
     ]
-    assert grave("n1", wrote("smartd", SMART, 30, 3), NOW) == []
-    assert grave("n1", wrote("kernel", "mce: [Hardware Error]: Machine check events logged", 0.1), NOW) == []
+    assert grave(wrote("smartd", SMART, 30, 3), NOW) == []
+    assert grave(wrote("kernel", "mce: [Hardware Error]: Machine check events logged", 0.1), NOW) == []
 
 
 def test_unknown_errors_are_told_once_for_each_pattern() -> None:

@@ -1,0 +1,44 @@
+"""What every readiness check of the product has, and how findings name their subjects."""
+
+from __future__ import annotations
+
+from collections import Counter
+from types import SimpleNamespace
+from typing import Any, cast
+
+from pytest_pveha.observe.answer import Answer, yes
+from pytest_pveha.readiness.check import PARTS, by_subject, unless
+from pytest_pveha.readiness.checks import checks_about
+from pytest_pveha.readiness.placed import Places, wherever_allowed
+from pytest_pveha.terms.finding import Code
+
+OURS = [check for part in PARTS for check in checks_about(part) if check.ask.__module__.startswith("pytest_pveha.")]
+TIED = Code("tied", "{subject} is tied to its node", "Untie it")
+
+
+def test_every_check_has_a_headline_and_a_short_name() -> None:
+    assert [check.name for check in OURS if not check.headline or not 1 <= len(check.short.split()) <= 4] == []
+
+
+def test_no_two_checks_share_a_code_a_remedy_or_a_short_name() -> None:
+    words = Counter(word for check in OURS for word in (check.code.name, check.advice, check.short))
+    assert [word for word, count in words.items() if count > 1] == []
+
+
+def test_each_subject_has_one_finding() -> None:
+    found = by_subject(TIED, [("vm:101", "a"), ("vm:102", "b"), ("vm:101", "c"), ("vm:101", "a")])
+    assert [(one.subject, one.details) for one in found] == [("vm:101", "a; c"), ("vm:102", "b")]
+
+
+def test_a_guest_with_an_unknown_rule_is_not_hidden_by_another_guest() -> None:
+    """Each finding refuses only the faults of its own guest, so both must be there."""
+    rules = SimpleNamespace(candidates=dict, untold=lambda: {"vm:102": "rule r has an unknown key"})
+    cluster = SimpleNamespace(ha_rules=lambda deadline: rules)
+    site = SimpleNamespace(cluster=cluster, clock=SimpleNamespace(deadline=lambda seconds: None))
+
+    def ask(may: Places) -> Answer:
+        return unless([TIED(sid) for sid in ("vm:101", "vm:102") if may.get(sid, True)], yes(""))
+
+    answer = wherever_allowed(cast("Any", SimpleNamespace(site=site)), ask)
+    found = [(one.code, one.subject, one.level) for one in answer.findings]
+    assert found == [("tied", "vm:101", "fail"), ("places-unknown", "vm:102", "unknown")]
