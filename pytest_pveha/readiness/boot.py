@@ -33,6 +33,12 @@ MISSING_DISK = define(
     "{subject} would stop in emergency mode at its next boot, waiting for {mounts}",
     "Mount it on {subject}, or remove it from /etc/fstab, or give it the option `nofail` there",
 )
+UNKNOWN_NAME = define(
+    "boot-nic-unknown",
+    "udev can't predict the names that {nics} of {subject} will have after a reboot",
+    "Pin the names with `pve-network-interface-pinning generate` or a .link file on {subject}",
+    "warning",
+)
 OTHER_CYCLE = define(
     "boot-order",
     "each boot of {subject} skips a service because of an ordering cycle",
@@ -119,8 +125,9 @@ def finds_cards(observer: Observer, nodes: Nodes) -> Answer:
 
     def lost(node: Node, deadline: Deadline) -> Iterable[Finding]:
         renamed, unknown = lost_cards(node, deadline)
-        if troubles := [*renamed, *(f"udev can't predict the next name of {nic}" for nic in unknown)]:
-            yield finds_cards.code(node.name, "; ".join(troubles), predicted=bool(renamed))
+        yield from by_subject(finds_cards.code, [(node.name, nic) for nic in renamed])
+        if unknown:
+            yield UNKNOWN_NAME(node.name, nics=unknown)
 
     return _of_each_node(observer, nodes, lost, "every NIC that a network needs keeps its name")
 

@@ -153,7 +153,7 @@ def test_a_bridge_that_loses_its_nic_is_named(case: str, tmp_path: Path) -> None
 @pytest.mark.parametrize("case", UNCERTAIN)
 def test_an_uncertain_name_is_reported_and_blocks_nothing(case: str, tmp_path: Path) -> None:
     answer = checked(tmp_path, UNCERTAIN[case])
-    assert [(one.level, one.fields) for one in answer.findings] == [("warning", {"predicted": False})]
+    assert [(one.level, one.code) for one in answer.findings] == [("warning", "boot-nic-unknown")]
 
 
 STATIC = "auto enp4s0\niface enp4s0 inet static\n\taddress 203.0.113.1/24\n"

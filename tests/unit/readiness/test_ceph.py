@@ -24,7 +24,7 @@ from pytest_pveha.inventory import load
 from pytest_pveha.observe import ceph_map
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.readiness import ceph
-from pytest_pveha.readiness.check import Check
+from pytest_pveha.readiness.check import Check, CheckResult
 from pytest_pveha.readiness.checks import checks_about
 from pytest_pveha.wire.pve_api import PveApi, Reply
 from pytest_pveha.wire.ssh import CommandResult, Ssh
@@ -426,7 +426,7 @@ def test_a_rule_that_takes_twice_is_understood() -> None:
         told["osd dump"]["pools"][0]["crush_rule"] = 1
 
     verdict, saw = answer(CHECKS["ceph-one-osd"], in_use)
-    assert (verdict, "rule mixed finds" in saw) == ("no", True), saw
+    assert (verdict, "one pool stays undersized" in saw) == ("no", True), saw
 
 
 @pytest.mark.parametrize("name", [name for name in CHECKS if name not in ("ceph-flags", "ceph-mons")])
@@ -568,4 +568,5 @@ def test_mons_fail_only_if_one_host_takes_their_majority(hosts: str, code: str) 
     mons = [{"name": f"m{number}", "host": f"ceph{host}"} for number, host in enumerate(hosts)]
     told = whole("whole")
     put("/nodes/ceph1/ceph/mon", mons)(told)
-    assert [found.code for found in CHECKS["ceph-mons"].ask(observer(told)).findings] == [code]
+    check = CHECKS["ceph-mons"]
+    assert [found.code for found in CheckResult(check, check.ask(observer(told))).findings] == [code]
