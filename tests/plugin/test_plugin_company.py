@@ -216,7 +216,9 @@ def test_a_missing_guest_of_the_cluster_shuts_the_gate(bench: Bench) -> None:
     result = bench.armed()
     assert result.code not in (0, 2, 3, 4), result.text
     assert result.verdict["gate"]["verdict"] == "rejected"
-    assert "vm:103 is not managed by HA" in result.test("test_one")["reason"]
+    assert ("guest-unmanaged", "vm:103") in [
+        (one["code"], one["subject"]) for one in result.test("test_one")["findings"]
+    ]
     assert result.test("test_one")["verdict"] == "not proven"
 
 

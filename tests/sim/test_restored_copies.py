@@ -288,15 +288,16 @@ def test_a_vzdump_file_is_not_restored_live() -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "verdict"),
+    ("name", "warnings"),
     [
-        ("backups-recent", "yes"),
-        ("ha-guests-backed-up", "yes"),
-        ("backups-verified", "not_there"),
-        ("backup-server-outside", "not_there"),
+        ("backups-recent", []),
+        ("ha-guests-backed-up", []),
+        ("backups-verified", ["backups-unverifiable"]),
+        ("backup-server-outside", ["backup-place-unknown"]),
     ],
 )
-def test_vzdump_files_fail_no_check(name: str, verdict: str) -> None:
-    """What only a backup server can show is not proven."""
+def test_vzdump_files_fail_no_check(name: str, warnings: list[str]) -> None:
+    """What only a backup server can show is a warning."""
     (check,) = (check for check in checks_about("backups") if check.name == name)
-    assert check.ask(Lab(files=True).observer).verdict == verdict
+    found = check.ask(Lab(files=True).observer).found(check.code, check.title)
+    assert [(one.code, one.level) for one in found] == [(code, "warning") for code in warnings]

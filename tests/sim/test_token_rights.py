@@ -64,7 +64,7 @@ def test_with_the_rights_a_missing_backup_is_missing() -> None:
     """What our token may see and is not there is not there."""
     observer = played({"/": EVERYTHING}, FIRST, Guest("vm:190", "gold", None, ()))
     answer = answer_of("backups-recent", observer)
-    assert (answer.verdict, answer.saw) == ("no", "no backup of vm:190")
+    assert [(found.code, found.subject) for found in answer.findings] == [("no-backup", "vm:190")]
 
 
 def test_disks_that_our_token_may_not_see_are_not_gone() -> None:

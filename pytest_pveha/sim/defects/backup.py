@@ -21,15 +21,15 @@ def _newest_is(site: Site, **changes: Any) -> None:
 @defect(
     "the newest backup of every guest was never verified",
     "the verify job runs on Sundays, or was never made",
-    caught_by="suites/backup/test_restore.py::test_restored_beside_itself[vm:101]",
+    caught_by="suites/readiness/test_readiness.py::test_backups_are_ready[backups-verified]",
     verdict="accepted",
-    finds="backup-verified",
+    finds="backups-verified",
     site="backups",
     also=[
         Catch(
-            "suites/readiness/test_readiness.py::test_backups_are_ready[backups-verified]",
+            "suites/backup/test_restore.py::test_restored_beside_itself[vm:101]",
             "accepted",
-            finds="backups-verified",
+            finds="backup-verified",
             site="backups",
         ),
     ],

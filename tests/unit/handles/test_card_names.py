@@ -203,11 +203,8 @@ def test_a_nic_is_seen_wherever_it_is_configured(files: dict[str, str], user: st
 def test_an_old_udev_is_asked_without_privileges(scheme: str, as_root: bool, tmp_path: Path) -> None:
     """As root, udev 252 would apply the .link file's MTU and other settings to the NIC."""
     names = {"net_id.enp4s0": f"ID_NET_NAMING_SCHEME={scheme}\nID_NET_NAME_PATH=enp4s0\n"}
-    assert (
-        checked(tmp_path, bridge() | nic(file=LINK, named="lan0") | names | {LINK: BY_PATH})
-        .findings[0]
-        .fields["predicted"]
-    )
+    (found,) = checked(tmp_path, bridge() | nic(file=LINK, named="lan0") | names | {LINK: BY_PATH}).findings
+    assert found.code == "boot-cards"
     assert (tmp_path / "asked-as-root").exists() is as_root
 
 
