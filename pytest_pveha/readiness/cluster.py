@@ -66,7 +66,7 @@ UNMANAGED = define(
     "Run `ha-manager add {subject}` or `ha-manager set {subject} --state started`, or remove it from the inventory",
 )
 NOT_RUNNING = define(
-    "guest-not-running",
+    "runs-nowhere",
     "{subject} isn't running on any node",
     "Find out why with `ha-manager status`, then run `ha-manager set {subject} --state started`",
 )

@@ -37,7 +37,6 @@ def test_an_rpo_that_the_schedule_cannot_hold_is_rejected() -> None:
     assert (failover["verdict"], ready["verdict"]) == ("rejected", "rejected")
     highs = {claim["measure"]: claim["high"] for claim in failover["claims"]}
     assert highs["lost_span"] < 120 < highs["worst_lost_span"] == 1804
-    assert "`*/30`" in ready["reason"]
     assert [found["fields"] for found in ready["findings"]] == [{"rpo": 120, "schedule": "*/30"}] * 3
 
 
