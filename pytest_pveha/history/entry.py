@@ -12,7 +12,8 @@ from pytest_pveha.history.samples import Sample, samples
 from pytest_pveha.history.software import software_of
 from pytest_pveha.judge.coverage import Cell, Proof, proofs
 from pytest_pveha.judge.records import Facts, dicts, gather, integer, mapping, text
-from pytest_pveha.record.journal import Line
+from pytest_pveha.record.journal import Line, of_kind
+from pytest_pveha.record.kinds import EventLine, Note, TestClose
 from pytest_pveha.terms.verdicts import GATE, UNCOUNTED
 
 _STEP = re.compile(r"(?:-|(?<=\[))step-\d+(?=\]$)")
@@ -142,51 +143,50 @@ def entry(folder: str, lines: list[Line], verdict: Mapping[str, Any]) -> Entry:
         verdict: its verdict.json.
     """
     facts = gather(lines)
-    opened = {} if facts.open is None else facts.open.data
+    opened = facts.opened
     tests = [_Judged(text(row.get("id")), text(row.get("verdict"))) for row in dicts(verdict.get("tests"))]
     coverage = mapping(verdict.get("coverage"))
     return Entry(
         folder=folder,
-        site=text(opened.get("site")),
-        cluster=text(opened.get("cluster")),
-        simulated=opened.get("simulated") is not False,
+        site=opened.site,
+        cluster=opened.cluster,
+        simulated=opened.simulated,
         past=_past(facts, verdict, tests),
-        inventory=text(opened.get("inventory_sha256")),
+        inventory=opened.inventory_sha256,
         proven=integer(coverage.get("proven")) or 0,
         provable=integer(coverage.get("of")) or 0,
         proofs=tuple(proofs(tests, facts)),
         seconds=_seconds(lines, tests),
         accepted=tuple(plain(test.id) for test in tests if test.verdict == "accepted"),
         samples=tuple(samples(facts, lines, dicts(verdict.get("tests")))),
-        software=software_of(opened),
+        software=software_of(opened.to_json()),
         tried=_tried(lines),
     )
 
 
 def _tried(lines: list[Line]) -> tuple[str, ...]:
     """Return the tests that ended, unless the run's end or the state of the whole site kept them from their turn."""
-    closes = [line for line in lines if line.kind == "test.close"]
-    waiting = {line.test for line in lines if line.kind == "note" and line.data.get("postponed") is True}
-    waiting |= {line.test for line in closes if line.data.get("error") in _STOPS}
-    return tuple(dict.fromkeys(plain(line.test) for line in closes if line.test and line.test not in waiting))
+    closes = list(of_kind(lines, TestClose))
+    waiting = {line.test for line, note in of_kind(lines, Note) if note.postponed}
+    waiting |= {line.test for line, close in closes if close.error in _STOPS}
+    return tuple(dict.fromkeys(plain(line.test) for line, _ in closes if line.test and line.test not in waiting))
 
 
 def _past(facts: Facts, verdict: Mapping[str, Any], tests: Iterable[_Judged]) -> Past:
-    opened = {} if facts.open is None else facts.open.data
+    opened = facts.opened
     counted = [
         test for test in tests if test.verdict not in UNCOUNTED and test.id != GATE and not _LOOKS_ONLY.search(test.id)
     ]
-    finished = facts.close is not None and facts.close.data.get("exit_reason") == "finished"
+    finished = facts.close is not None and facts.close.exit_reason == "finished"
     whole = (
         finished
         and mapping(verdict.get("gate")).get("verdict") == "accepted"
-        and not (opened.get("partial") or opened.get("not_selected"))
+        and not (opened.partial or opened.not_selected)
         and any("fault.inject" in fault.kinds for fault in facts.faults)
         and all(test.verdict == "accepted" for test in counted)
     )
-    versions = {name: text(version) for name, version in mapping(opened.get("pve")).items()}
     run, finish, word = (text(verdict.get(key)) for key in ("run", "finished", "verdict"))
-    return Past(run, finish, word, versions, whole)
+    return Past(run, finish, word, dict(opened.pve), whole)
 
 
 def _seconds(lines: Iterable[Line], tests: Iterable[_Judged]) -> dict[str, float]:
@@ -201,10 +201,10 @@ def _seconds(lines: Iterable[Line], tests: Iterable[_Judged]) -> dict[str, float
     for line in lines:
         if line.test is None:
             continue
-        if line.kind == "event":
-            events.setdefault(text(line.data.get("event")), line.test)
+        if line.kind == EventLine.KIND:
+            events.setdefault(EventLine.from_json(line.data).event, line.test)
         begin = begun.setdefault(line.test, line.mono)
         judged = events.get(line.test, line.test)
-        if line.kind == "test.close" and judged in accepted:
+        if line.kind == TestClose.KIND and judged in accepted:
             seconds[plain(line.test)] = (line.mono - begin) / SECOND
     return seconds

@@ -15,8 +15,10 @@ from pytest_pveha.judge.deaths import death_of
 from pytest_pveha.judge.incident import begin_of
 from pytest_pveha.judge.measures.durations import recovery
 from pytest_pveha.judge.phases import first_start, phases
-from pytest_pveha.judge.records import SECOND, Facts, Seen, TestFacts, dicts, integer, mapping, real, text
-from pytest_pveha.record.journal import Line
+from pytest_pveha.judge.records import SECOND, Facts, TestFacts, dicts, real, text
+from pytest_pveha.record.journal import Line, of_kind
+from pytest_pveha.record.kinds import Seen, TasksLine
+from pytest_pveha.terms.guest_id import GuestId
 
 GUEST_START: Final = "guest start"
 NODE_BOOT: Final = "node boot"
@@ -119,7 +121,7 @@ Found = tuple[str, str, float, float]
 def _phases(test: TestFacts, begin: int) -> Iterator[Found]:
     victims = [name for fault in test.faults for name in fault.of]
     yield from _by_ha(test)
-    for sid in sorted(mapping(test.scene.get("guests"))):
+    for sid in sorted(test.scene.guests):
         start = first_start(test, sid, begin, *victims)
         if start is None or start[0] is None:
             continue
@@ -134,8 +136,8 @@ def _phases(test: TestFacts, begin: int) -> Iterator[Found]:
             yield NODE_BOOT, node, *boot
     healed = max((fault.heal_at or 0 for fault in test.faults), default=0)
     for row in test.expects:
-        low, high = integer(row.get("low")), integer(row.get("high"))
-        if text(row.get("condition")) == _CLEAN and row.get("outcome") == "met" and low and high and 0 < healed < low:
+        low, high = row.low, row.high
+        if row.condition == _CLEAN and row.outcome == "met" and low and high and 0 < healed < low:
             yield CEPH_RECOVERY, "cluster", *_between((healed, healed), (low, high))
 
 
@@ -193,12 +195,8 @@ def _echoes(test: TestFacts, event: str) -> Iterator[Sample]:
 
 def _migrations(lines: Iterable[Line]) -> Iterator[Sample]:
     """Yield how long each migration's task took; Proxmox VE gives whole seconds."""
-    for line in lines:
-        rows = line.data.get("took") if line.kind == "tasks" else None
-        for row in rows if isinstance(rows, list) else ():
-            if not isinstance(row, list) or len(row) != 3 or text(row[0]) not in _MIGRATIONS:
-                continue
-            seconds = real(row[2])
-            if seconds is not None:
-                subject = f"{_MIGRATIONS[text(row[0])]}:{text(row[1])}"
+    for line, tasks in of_kind(lines, TasksLine):
+        for task, number, seconds in tasks.took:
+            if task in _MIGRATIONS:
+                subject = str(GuestId(_MIGRATIONS[task], number))
                 yield Sample(MIGRATION, subject, line.test or "", "", seconds, max(0.0, seconds - 1), seconds + 1)

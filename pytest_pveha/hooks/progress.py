@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 import pytest
@@ -17,6 +17,7 @@ from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.errors import printable
 from pytest_pveha.hooks.closed_output import Outlet
 from pytest_pveha.record.journal import Line
+from pytest_pveha.record.kinds import AboutFault, FaultClose, FaultInject, FaultPlan
 from pytest_pveha.report.junit import PROPERTY
 from pytest_pveha.report.words import short
 from pytest_pveha.terms.durations import length
@@ -241,15 +242,16 @@ class ActiveFaults:
     def now(self, lines: Sequence[Line]) -> str:
         """Return the active faults with their targets; ``lines`` are all lines so far."""
         for line in lines[self._read :]:
-            fault = str(line.data.get("fault"))
-            if line.kind == "fault.plan":
-                about: Mapping[str, Any] = line.data["about"]
-                trial = ", as a short trial" if line.data.get("trial") else ""
-                self._planned[fault] = f"{about['proves'].replace('-', ' ')} ({', '.join(about['of'])}){trial}"
-            elif line.kind == "fault.inject":
+            if line.kind == FaultPlan.KIND:
+                plan = FaultPlan.from_json(line.data)
+                trial = ", as a short trial" if plan.trial else ""
+                about = plan.about or AboutFault()
+                self._planned[plan.fault] = f"{about.proves.replace('-', ' ')} ({', '.join(about.of)}){trial}"
+            elif line.kind == FaultInject.KIND:
+                fault = FaultInject.from_json(line.data).fault
                 self._active[fault] = self._planned[fault]
-            elif line.kind == "fault.close":
-                self._active.pop(fault, None)
+            elif line.kind == FaultClose.KIND:
+                self._active.pop(FaultClose.from_json(line.data).fault, None)
         self._read = len(lines)
         return ", ".join(self._active.values())
 

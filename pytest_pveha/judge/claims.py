@@ -8,8 +8,9 @@ from typing import Any, Final
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.measured import Comparison, Measured, compare
-from pytest_pveha.judge.records import TestFacts, mapping, real, text
+from pytest_pveha.judge.records import TestFacts, text
 from pytest_pveha.judge.registry import MEASURES, UNWATCHED
+from pytest_pveha.record.kinds import ClaimLine
 from pytest_pveha.terms import figures
 from pytest_pveha.terms.finding import Code, Finding, define, literal
 
@@ -58,11 +59,11 @@ class ClaimVerdict:
         }
 
 
-def evaluate(test: TestFacts, claim: Mapping[str, Any]) -> ClaimVerdict:
+def evaluate(test: TestFacts, claim: ClaimLine) -> ClaimVerdict:
     """Judge the claim. What can't be measured is inconclusive, with the reason. Never raises."""
-    measure, subject = text(claim.get("measure")), text(claim.get("subject"))
-    op, objective, params = text(claim.get("op")), real(claim.get("objective")), mapping(claim.get("params"))
-    unmeasured = ClaimVerdict(measure, subject, None, text(claim.get("unit")), op, objective, "not proven")
+    measure, subject = claim.measure, claim.subject
+    op, objective, params = claim.op, claim.objective, claim.params
+    unmeasured = ClaimVerdict(measure, subject, None, claim.unit, op, objective, "not proven")
     if nobody := text(params.get(UNWATCHED)):
         return replace(unmeasured, findings=(NOT_WATCHED(subject, measure=measure, why=nobody),))
     definition = MEASURES.get(measure)

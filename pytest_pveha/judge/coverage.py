@@ -6,12 +6,13 @@ This run's proofs come from its own tests. Proofs of earlier runs, and the cells
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final, Protocol
 
-from pytest_pveha.judge.records import Facts, FaultRecord, TestFacts, dicts, mapping, strings, text
+from pytest_pveha.judge.records import Facts, FaultRecord, TestFacts, mapping
+from pytest_pveha.record.kinds import EarlierProof, HistoryLine
 from pytest_pveha.terms.verdicts import WORST_FIRST
 
 ROLES: Final = ("crm-master", "other")
@@ -42,8 +43,7 @@ class Proof:
     def to_json(self) -> dict[str, str]:
         """Return the proof's object in a ``history`` line."""
         cell = self.cell
-        place = {"fault": cell.fault, "role": cell.role, "subject": cell.subject}
-        return {**place, "at": self.at, "run": self.run, "test": self.test}
+        return EarlierProof(cell.fault, cell.role, cell.subject, self.at, self.run, self.test).to_json()
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,10 +99,9 @@ class CoveringTest(Protocol):
 
 def coverage(tests: Sequence[CoveringTest], facts: Facts) -> Coverage:
     """Return the map as it is after this run."""
-    data = {} if facts.history is None else facts.history
-    earlier = mapping(data.get("earlier"))
-    wanted = _wanted(data, facts)
-    at = "" if facts.last is None else (facts.close or facts.last).utc
+    history = facts.history or HistoryLine()
+    wanted = _wanted(history, facts)
+    at = facts.finished or ""
     known, tried = [*earlier_proofs(facts), *proofs(tests, facts)], _tried(tests, facts)
     squares = []
     for cell in sorted({*wanted, *(proof.cell for proof in known if not _is_listed(proof.cell, wanted))}):
@@ -114,14 +113,13 @@ def coverage(tests: Sequence[CoveringTest], facts: Facts) -> Coverage:
         here = [test.verdict for of, test in tried if _fits(of, cell) and test.verdict in WORST_FIRST]
         age = None if proof is None else _age(proof.at, at)
         squares.append(Square(cell, proof, age, min(here, key=WORST_FIRST.index, default=None)))
-    rows = dicts(earlier.get("uncounted"))
-    return Coverage(tuple(squares), tuple((text(row.get("run")), text(row.get("reason"))) for row in rows))
+    return Coverage(tuple(squares), tuple((row.run, row.reason) for row in history.earlier.uncounted))
 
 
 def proofs(tests: Sequence[CoveringTest], facts: Facts) -> list[Proof]:
     """Return what the accepted tests of this run prove."""
-    run = "" if facts.open is None else text(facts.open.data.get("run"))
-    at = "" if facts.last is None else (facts.close or facts.last).utc
+    run = facts.opened.run
+    at = facts.finished or ""
     cells = {(cell, test.id.partition("[")[0]) for cell, test in _tried(tests, facts) if test.verdict == "accepted"}
     return [Proof(cell, at, run, test) for cell, test in sorted(cells)]
 
@@ -139,7 +137,7 @@ def _tried(tests: Sequence[CoveringTest], facts: Facts) -> list[tuple[Cell, Cove
 
 def _cells(test: TestFacts, fault: FaultRecord) -> Iterator[Cell]:
     for subject in fault.of:
-        role = next((role for role, nodes in test.roles.items() if subject in text(nodes).split(", ")), "")
+        role = next((role for role, nodes in test.roles.items() if subject in nodes.split(", ")), "")
         yield Cell(fault.proves, plain_role(role), subject)
 
 
@@ -150,14 +148,14 @@ def plain_role(role: str) -> str:
     return "other" if role.startswith("other") else ""
 
 
-def _wanted(data: Mapping[str, Any], facts: Facts) -> set[Cell]:
+def _wanted(history: HistoryLine, facts: Facts) -> set[Cell]:
     """Return the cells that can be proven: those that the run named, and those for everything else on the site."""
-    site = mapping(facts.found)
+    site = facts.found or {}
     present = {"nodes": sorted(mapping(site.get("nodes"))), "guests": sorted(mapping(site.get("services")))}
     cells = {
-        Cell(text(row.get("fault")), text(row.get("role")), subject)
-        for row in dicts(data.get("wanted"))
-        for subject in {*strings(row.get("subjects")), *present.get(text(row.get("of")), [])}
+        Cell(row.fault, row.role, subject)
+        for row in history.wanted
+        for subject in {*row.subjects, *present.get(row.of, [])}
     }
     particular = {(cell.fault, cell.subject) for cell in cells if cell.role}
     return {cell for cell in cells if cell.role or (cell.fault, cell.subject) not in particular}
@@ -174,12 +172,11 @@ def _is_listed(cell: Cell, wanted: Iterable[Cell]) -> bool:
 
 def earlier_proofs(facts: Facts) -> list[Proof]:
     """Return the proofs of earlier runs. One without its moment or its run doesn't count."""
-    found = []
-    for row in dicts(mapping(mapping(facts.history).get("earlier")).get("proofs")):
-        fault, role, subject, at, run = (text(row.get(key)) for key in ("fault", "role", "subject", "at", "run"))
-        if fault and subject and at and run and _age(at, _SOME_DAY) is not None:
-            found.append(Proof(Cell(fault, role, subject), at, run, text(row.get("test"))))
-    return found
+    return [
+        Proof(Cell(row.fault, row.role, row.subject), row.at, row.run, row.test or "")
+        for row in (facts.history or HistoryLine()).earlier.proofs
+        if row.fault and row.subject and row.run and _age(row.at, _SOME_DAY) is not None
+    ]
 
 
 def _age(at: str, now: str) -> float | None:

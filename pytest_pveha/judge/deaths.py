@@ -14,7 +14,8 @@ from pytest_pveha.judge.incident import begin_of
 from pytest_pveha.judge.intervals import changes
 from pytest_pveha.judge.measured import seconds_up
 from pytest_pveha.judge.outages import away_by
-from pytest_pveha.judge.records import StreakRecord, TestFacts, known
+from pytest_pveha.judge.records import TestFacts, known
+from pytest_pveha.record.kinds import Samples
 
 
 class Death(NamedTuple):
@@ -89,14 +90,14 @@ def _silences(test: TestFacts, node: str) -> list[_Silence]:
 
 def _api_silences(test: TestFacts, probe: str, begin: int) -> list[_Silence]:
     silences = []
-    before: StreakRecord | None = None
+    before: Samples | None = None
     for answer, group in groupby(known(test.sampled(probe)), key=lambda streak: streak.answer):
         streaks = list(group)
         if answer == "bad":
             first = streaks[0]
             low = begin if before is None else before.last
             # journals that name no patience keep the verdict that they had
-            high = away_by(before, first) if probe in test.patient else first.first_end
+            high = away_by(before, first) if test.watch(probe).patience_ms is not None else first.first_end
             unasked = first.first - low
             silences.append(_Silence(low, high, streaks[-1].last_end, unasked if unasked > test.limit(probe) else 0))
         before = streaks[-1]

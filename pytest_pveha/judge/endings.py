@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Any, Final
+from typing import Final
 
 from pytest_pveha.judge import old_lines, recorded
-from pytest_pveha.judge.records import TestFacts, text
+from pytest_pveha.judge.records import TestFacts
+from pytest_pveha.record.kinds import TestClose
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Code, Finding, define
 
@@ -73,17 +74,15 @@ _BY_ERROR: Final[Mapping[str, Code]] = {
 _NOT_RUN: Final = ("Skipped", "Interrupted", "KeyboardInterrupt", "StopAsked")
 
 
-def _skipped_as(verdict: str, close: Mapping[str, Any]) -> str | None:
+def _skipped_as(verdict: str, close: TestClose) -> str | None:
     """Return the reason if the test skipped itself with ``VERDICT: reason``."""
-    word, colon, reason = text(close.get("reason")).partition(": ")
+    word, colon, reason = close.reason.partition(": ")
     return reason if colon and word == verdict else None
 
 
 def out_of_scope(test: TestFacts) -> Finding | None:
     """Return why the test doesn't apply to the live site, if it said so before it broke anything; else None."""
-    reasons = [
-        _skipped_as("not applicable", close) if close.get("outcome") == "skipped" else None for close in test.closes
-    ]
+    reasons = [_skipped_as("not applicable", close) if close.outcome == "skipped" else None for close in test.closes]
     if not reasons or None in reasons or test.faults:
         return None
     return left_out.NOT_APPLICABLE(why=reasons[0])
@@ -94,8 +93,8 @@ def was_cut_short(test: TestFacts) -> bool:
     if not test.closes:
         return True
     for close in test.closes:
-        error = text(close.get("error"))
-        if close.get("outcome") in ("skipped", "interrupted") or error in _NOT_RUN:
+        error = close.error or ""
+        if close.outcome in ("skipped", "interrupted") or error in _NOT_RUN:
             return True
         if _BY_ERROR.get(error, ERROR)().verdict == "not proven" and not _broke_something(test):
             return True
@@ -112,9 +111,9 @@ def _broke_something(test: TestFacts) -> bool:
     return any("fault.inject" in fault.kinds for fault in test.faults)
 
 
-def _of_close(test: TestFacts, close: Mapping[str, Any]) -> list[Finding]:
-    outcome, error = text(close.get("outcome")), text(close.get("error"))
-    message = _skipped_as("not proven", close) or text(close.get("reason")) or "no reason was given"
+def _of_close(test: TestFacts, close: TestClose) -> list[Finding]:
+    outcome, error = close.outcome, close.error or ""
+    message = _skipped_as("not proven", close) or close.reason or "no reason was given"
     if error == "SiteDirty" and _broke_something(test):
         return [DIRTY(message=message)]
     if outcome == "interrupted":
@@ -123,7 +122,7 @@ def _of_close(test: TestFacts, close: Mapping[str, Any]) -> list[Finding]:
         return []
     code = _BY_ERROR.get(error, SKIPPED if outcome == "skipped" else ERROR)
     general = code(message=message, **({"error": error or outcome or "it ended"} if code is ERROR else {}))
-    own = recorded.written(close) or [
+    own = list(close.findings) or [
         finding for row in test.expects if old_lines.is_about(close, row) for finding in recorded.of_expectation(row)
     ]
     # the error's class decides the verdict, whatever it carries

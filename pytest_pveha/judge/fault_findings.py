@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from pytest_pveha.judge.endings import HEAL
-from pytest_pveha.judge.records import SECOND, FaultRecord, FiredRecord, TestFacts
+from pytest_pveha.judge.records import SECOND, FaultRecord, TestFacts
+from pytest_pveha.record.kinds import FaultFired
 from pytest_pveha.terms.finding import Finding, define
 
 _SELF_HEAL_TIME: Final = 300 * SECOND
@@ -62,7 +63,7 @@ def of_dead_men(test: TestFacts) -> list[Finding]:
     ]
 
 
-def _surely_after_heal(test: TestFacts, fault: FaultRecord, fired: FiredRecord) -> bool:
+def _surely_after_heal(test: TestFacts, fault: FaultRecord, fired: FaultFired) -> bool:
     """Return whether the node surely acted after its fault was undone and while no other fault was in force.
 
     It may go on for a while, and could then undo a later fault too.
@@ -84,7 +85,7 @@ def of_effect(test: TestFacts, fault: FaultRecord) -> list[Finding]:
     if "fault.plan" not in fault.kinds:
         return [NO_PLAN(fault=name)]
     if "fault.inject" not in fault.kinds or fault.outcome == "not_injected":
-        if any(close.get("outcome") != "passed" for close in test.closes):
+        if any(close.outcome != "passed" for close in test.closes):
             return []  # the test's own error says why
         return [NOT_INJECTED(fault=name)]
     if fault.effect == "no":

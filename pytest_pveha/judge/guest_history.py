@@ -11,7 +11,8 @@ from pytest_pveha.judge.intervals import Span, Spell, changes, spells_of
 from pytest_pveha.judge.intervals import touches as touches
 from pytest_pveha.judge.measured import seconds_down
 from pytest_pveha.judge.outages import LASTING, NOTICED, asked_by, outages, readdressed, timing_probes
-from pytest_pveha.judge.records import NEVER, SECOND, Seen, TestFacts, mapping, real
+from pytest_pveha.judge.records import SECOND, TestFacts
+from pytest_pveha.record.kinds import NEVER, Seen
 
 MOVING: Final = ("migrate", "relocate")
 """States in which HA moves a service. Meanwhile a VM has a process on both nodes."""
@@ -203,7 +204,7 @@ def interruptions(test: TestFacts, sid: str) -> Iterator[list[Interruption]]:
     def explained(spell: Spell) -> bool:
         return touches(spell.begin, wanted) and not (_length(spell.surely) >= LASTING and touches(spell.begin, live))
 
-    stall = real(mapping(mapping(test.scene.get("guests")).get(sid)).get("stall")) or 0
+    stall = test.scene.guest(sid).stall or 0
     for probe in timing_probes(test, sid):
         kind = asked_by(test, probe)
         least = stall * SECOND if kind in NEED_DISKS else 0

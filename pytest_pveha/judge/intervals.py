@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 
-from pytest_pveha.judge.records import Seen, TestFacts
+from pytest_pveha.judge.records import TestFacts
+from pytest_pveha.record.kinds import Seen
 
 Span = tuple[int, int]
 """The bounds of a moment, or a begin and an end (mono ns)."""

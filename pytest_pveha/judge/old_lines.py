@@ -6,11 +6,10 @@ Those lines have only sentences. This is the only module that reads sentences, a
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
 from dataclasses import replace
-from typing import Any, Final
+from typing import Final
 
-from pytest_pveha.judge.records import text
+from pytest_pveha.record.kinds import ExpectLine, GateCheck, ListedTest, TestClose
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Code, Finding, literal
 
@@ -27,9 +26,9 @@ _LEFT_OUT: Final = {
 """The beginning of a reason → its code."""
 
 
-def why_left_out(listed: str, row: Mapping[str, Any]) -> Finding:
+def why_left_out(listed: str, row: ListedTest) -> Finding:
     """Return why a test is in that list of the opening line."""
-    reason = text(row.get("reason"))
+    reason = row.reason or ""
     if listed == "waived" and (waiver := _WAIVER.fullmatch(reason)):
         return left_out.WAIVED(**waiver.groupdict())
     whole_lists = {
@@ -42,24 +41,22 @@ def why_left_out(listed: str, row: Mapping[str, Any]) -> Finding:
     return replace(finding, headline=reason) if reason else finding
 
 
-def of_check(row: Mapping[str, Any]) -> Finding:
+def of_check(row: GateCheck) -> Finding:
     """Return what a readiness check or an audit found that didn't say yes."""
-    name = text(row.get("id")) or text(row.get("audit")) or "unnamed-check"
-    title, saw = text(row.get("title")) or name, text(row.get("saw"))
-    code = Code(name, f"the check “{literal(title)}” failed", literal(text(row.get("advice"))))
-    return code("", saw) if row.get("answer") == "no" else code.unknown(f"the check “{title}” can't tell", "", saw)
+    name = row.id or "unnamed-check"
+    title, saw = row.title or name, row.saw
+    code = Code(name, f"the check “{literal(title)}” failed", literal(row.advice))
+    return code("", saw) if row.answer == "no" else code.unknown(f"the check “{title}” can't tell", "", saw)
 
 
-def is_about(close: Mapping[str, Any], expectation: Mapping[str, Any]) -> bool:
+def is_about(close: TestClose, expectation: ExpectLine) -> bool:
     """Return whether that expectation ended the test."""
-    error, reason = text(close.get("error")), text(close.get("reason"))
-    if error != ("NotMet" if expectation.get("outcome") == "not_met" else "CantTell"):
+    error, reason = close.error, close.reason
+    if error != ("NotMet" if expectation.outcome == "not_met" else "CantTell"):
         return False
-    return reason.startswith(f"{text(expectation.get('condition'))}: ") and reason.endswith(
-        text(expectation.get("saw"))
-    )
+    return reason.startswith(f"{expectation.condition}: ") and reason.endswith(expectation.saw)
 
 
-def is_whole_quorum(expectation: Mapping[str, Any]) -> bool:
+def is_whole_quorum(expectation: ExpectLine) -> bool:
     """Return whether the test waited for every node to be quorate with all others."""
-    return "quorum is whole" in text(expectation.get("condition"))
+    return "quorum is whole" in expectation.condition

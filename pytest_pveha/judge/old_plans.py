@@ -6,8 +6,9 @@ Today's lines have it themselves, so that the judge knows no fault by name. Noth
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
+
+from pytest_pveha.record.kinds import AboutFault, FaultPlan
 
 BITES_WHEN_SEEN: Final = frozenset(
     {
@@ -24,20 +25,18 @@ HITS: Final = ("sid", "node", "victim", "storage", "switch", "cut_off", "nodes")
 _NUMBERED: Final = re.compile(r"(.+?)(-trial)?-\d+(-trial)?")
 
 
-def about(name: str, kind: str, params: Mapping[str, Any]) -> dict[str, Any]:
-    """Return what today's plan line would have as ``about``.
-
-    Args:
-        name: the fault's id, such as ``power-cut-1``.
-        kind: its type, such as ``PowerCut``.
-    """
+def about(plan: FaultPlan) -> AboutFault:
+    """Return what today's plan line would have as ``about``."""
+    name, kind, params = plan.fault, plan.type, plan.params
     match = _NUMBERED.fullmatch(name)
     known = match[1] if match else name
     hit = next((params[key] for key in HITS if params.get(key)), "the site")
-    return {
-        "proves": PROVES.get(known, known),
-        "of": [hit] if isinstance(hit, str) else hit,
-        "bites_when_seen": kind in BITES_WHEN_SEEN,
-        "ends_feeding": kind in ENDS_FEEDING,
-        "restores": params.get("sid") if kind == RESTORES else None,
-    }
+    # the parameters may hold anything
+    said = AboutFault.from_json({"of": [hit] if isinstance(hit, str) else hit, "restores": params.get("sid")})
+    return AboutFault(
+        proves=PROVES.get(known, known),
+        of=said.of,
+        bites_when_seen=kind in BITES_WHEN_SEEN,
+        ends_feeding=kind in ENDS_FEEDING,
+        restores=said.restores if kind == RESTORES else None,
+    )

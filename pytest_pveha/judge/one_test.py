@@ -13,6 +13,7 @@ from pytest_pveha.judge.phases import Phase, phases
 from pytest_pveha.judge.recorded import NOT_THERE
 from pytest_pveha.judge.records import TestFacts, text
 from pytest_pveha.judge.rules.harm_found_by_audits import harm_found_by_audits
+from pytest_pveha.record.kinds import AuditLine
 from pytest_pveha.terms.finding import Finding, define, in_words, some
 from pytest_pveha.terms.levels import Levels
 from pytest_pveha.terms.verdicts import worst
@@ -91,13 +92,13 @@ def judged(test: TestFacts, version: int, levels: Levels) -> TestVerdict:
     """Judge the test by its claims, and by the rules for every test that its journal's version has."""
     if (why := endings.out_of_scope(test)) is not None:
         return TestVerdict.left_out(test.id, test.title, "not applicable", why)
-    audited = [levels.of(recorded.of_check(row)) for row in test.audits]
+    audited = [levels.of(recorded.of_audit(row)) for row in test.audits]
     test = replace(test, audits=[_as_counted(row, found) for row, found in zip(test.audits, audited, strict=True)])
     claims = tuple(_at_level(evaluate(test, claim), version, levels) for claim in test.claims)
     always_claimed = tuple(_at_level(claim, version, levels) for claim in rules.judged(test, version))
     findings = _each_once(_findings(test, claims, always_claimed, [finding for found in audited for finding in found]))
     if all(claim.verdict == "not proven" for claim in claims) and not any(finding.counts for finding in findings):
-        absent = [text(row.get("saw")) for row in test.expects if row.get("outcome") == NOT_THERE and not test.faults]
+        absent = [row.saw for row in test.expects if row.outcome == NOT_THERE and not test.faults]
         findings += [ABSENT(why=saw) for saw in dict.fromkeys(absent) if saw] or [NO_CLAIM()]
     met = some([claim.statement for claim in claims if claim.verdict == "accepted"])
     warnings = in_words(finding for finding in findings if not finding.counts)
@@ -110,10 +111,10 @@ def judged(test: TestFacts, version: int, levels: Levels) -> TestVerdict:
     )
 
 
-def _as_counted(audit: dict[str, Any], findings: Sequence[Finding]) -> dict[str, Any]:
+def _as_counted(audit: AuditLine, findings: Sequence[Finding]) -> AuditLine:
     """Return the audit with the answer that measures and rules count: warnings are no harm."""
     verdict = worst(finding.verdict for finding in findings if finding.counts)
-    return {**audit, "answer": {"accepted": "yes", "rejected": "no"}.get(verdict, "cant_tell")}
+    return replace(audit, answer={"accepted": "yes", "rejected": "no"}.get(verdict, "cant_tell"))
 
 
 def _at_level(claim: ClaimVerdict, version: int, levels: Levels) -> ClaimVerdict:
@@ -143,7 +144,7 @@ def _findings(
         *(finding for fault in test.faults for finding in fault_findings.of_heal(fault)),
         *(finding for fault in test.faults for finding in fault_findings.of_effect(test, fault)),
         # an expectation about a topic counts only for tests that claim it
-        *(finding for row in test.expects if not text(row.get("topic")) for finding in recorded.of_expectation(row)),
+        *(finding for row in test.expects if not row.topic for finding in recorded.of_expectation(row)),
         *audited,
         *_of(missed),
         *(SPOILT(line=line) for line in test.spoilt),

@@ -11,7 +11,8 @@ from itertools import pairwise
 from typing import Final
 
 from pytest_pveha.judge.intervals import touches
-from pytest_pveha.judge.records import NEVER, SECOND, StreakRecord, TestFacts, known
+from pytest_pveha.judge.records import SECOND, TestFacts, known
+from pytest_pveha.record.kinds import NEVER, Samples
 
 NOTICED: Final = 5 * SECOND
 """An outage of this length (ns) is an interruption by itself. The suites allow less where nothing is to happen."""
@@ -46,7 +47,7 @@ class Outage:
         return self.end_high - self.start_low
 
 
-def outages(runs: Sequence[StreakRecord], limit: int) -> list[Outage]:
+def outages(runs: Sequence[Samples], limit: int) -> list[Outage]:
     """Return one probe's outages in order, without merging any.
 
     Args:
@@ -54,8 +55,8 @@ def outages(runs: Sequence[StreakRecord], limit: int) -> list[Outage]:
         limit: the longest gap (ns) that still counts as watching.
     """
     outages_seen: list[Outage] = []
-    group: list[StreakRecord] = []
-    before: StreakRecord | None = None
+    group: list[Samples] = []
+    before: Samples | None = None
     for run in known(runs):
         if run.answer == "bad":
             group.append(run)
@@ -70,10 +71,10 @@ def outages(runs: Sequence[StreakRecord], limit: int) -> list[Outage]:
 
 
 def _outage(
-    before: StreakRecord | None,
-    bad: list[StreakRecord],
-    after: StreakRecord | None,
-    runs: Sequence[StreakRecord],
+    before: Samples | None,
+    bad: list[Samples],
+    after: Samples | None,
+    runs: Sequence[Samples],
     limit: int,
 ) -> Outage:
     first, last = bad[0], bad[-1]
@@ -88,7 +89,7 @@ def _outage(
     )
 
 
-def away_by(before: StreakRecord | None, first: StreakRecord) -> int:
+def away_by(before: Samples | None, first: Samples) -> int:
     """Return by when the subject was away, after the last good streak and the first bad one.
 
     That is the end of the bad answer. If no answer came, it is the moment by which the question had arrived: that takes
@@ -99,12 +100,12 @@ def away_by(before: StreakRecord | None, first: StreakRecord) -> int:
     return min(first.first_end, first.first_out + before.last_end - before.last)
 
 
-def _certain(bad: Sequence[StreakRecord], runs: Sequence[StreakRecord], limit: int, away_by: int) -> int:
+def _certain(bad: Sequence[Samples], runs: Sequence[Samples], limit: int, away_by: int) -> int:
     """Return how long (ns) the subject was away for certain: the stretches of bad answers without a gap."""
     unknown = [run for run in runs if run.answer == "unknown"]
     total = 0
     begin: int | None = None
-    previous: StreakRecord | None = None
+    previous: Samples | None = None
     for run in bad:
         broken = previous is not None and (
             run.first - previous.last > limit or any(previous.last <= streak.first <= run.first for streak in unknown)
@@ -116,15 +117,15 @@ def _certain(bad: Sequence[StreakRecord], runs: Sequence[StreakRecord], limit: i
     return total + _stretch(begin, previous)
 
 
-def _stretch(begin: int | None, end: StreakRecord | None) -> int:
+def _stretch(begin: int | None, end: Samples | None) -> int:
     return 0 if begin is None or end is None else max(0, end.last - begin)
 
 
-def _blind(run: StreakRecord, limit: int) -> bool:
+def _blind(run: Samples, limit: int) -> bool:
     return run.worst_gap > limit
 
 
-def hidden(runs: Sequence[StreakRecord], limit: int) -> list[tuple[int, int]]:
+def hidden(runs: Sequence[Samples], limit: int) -> list[tuple[int, int]]:
     """Return the spans (mono ns) without an answer between good ones that are longer than the limit.
 
     An outage could hide there.
@@ -144,10 +145,10 @@ def hidden(runs: Sequence[StreakRecord], limit: int) -> list[tuple[int, int]]:
 
 def asked_by(test: TestFacts, probe: str) -> str:
     """Return the probe's kind: ``tcp``, ``http``, ``icmp`` or ``agent``."""
-    return test.watched[probe][1] if probe in test.watched else ""
+    return test.watch(probe).what
 
 
-def timing_probes(test: TestFacts, sid: str) -> dict[str, list[StreakRecord]]:
+def timing_probes(test: TestFacts, sid: str) -> dict[str, list[Samples]]:
     """Return the probes that time the guest, each with its streaks: those whose failure its users would notice.
 
     Users don't notice a late agent, so it counts only if no port or page of the guest is probed, or if these answered
@@ -162,7 +163,7 @@ def timing_probes(test: TestFacts, sid: str) -> dict[str, list[StreakRecord]]:
     }
 
 
-def _gone_unnoticed(test: TestFacts, sid: str, agent: str, served: Sequence[Sequence[StreakRecord]]) -> bool:
+def _gone_unnoticed(test: TestFacts, sid: str, agent: str, served: Sequence[Sequence[Samples]]) -> bool:
     """Return whether the guest's process ended and its agent was silent for long, but no other probe failed."""
     ends = [(seen.low, seen.high) for seen in test.told(f"runs/{sid}@") if seen.new == "gone"]
     failed = [(run.first, run.last_end) for runs in served for run in runs if run.answer == "bad"]

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from pytest_pveha.extensions import usable
-from pytest_pveha.judge.records import text
 from pytest_pveha.judge.registry import MEASURES, MODULES
-from pytest_pveha.record.journal import Line
+from pytest_pveha.record.journal import Line, of_kind
+from pytest_pveha.record.kinds import ClaimLine
 
 
 def origin(measure: str) -> dict[str, str]:
@@ -24,8 +24,7 @@ def lacking(lines: Iterable[Line]) -> str:
 
     Only compares names. A journal may come from anybody, so nothing that it names is imported.
     """
-    claims = (line.data for line in lines if line.kind == "claim")
-    sources = {tuple(text(claim.get(key)) for key in ("measure", "package", "module")) for claim in claims}
+    sources = {(claim.measure, claim.package, claim.module) for _, claim in of_kind(lines, ClaimLine)}
     return "; ".join(filter(None, (_lacks(*source) for source in sorted(sources))))
 
 

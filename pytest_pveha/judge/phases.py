@@ -10,7 +10,8 @@ from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge import old_lines
 from pytest_pveha.judge.incident import begin_of, effect_of
 from pytest_pveha.judge.measures.durations import recovery
-from pytest_pveha.judge.records import FaultRecord, Seen, TestFacts, integer, strings
+from pytest_pveha.judge.records import FaultRecord, TestFacts, strings
+from pytest_pveha.record.kinds import Seen
 from pytest_pveha.terms.expectations import WHOLE_QUORUM
 
 NAMES: Final = (
@@ -231,9 +232,9 @@ def _quorum_whole(test: TestFacts, begin: int) -> _Moment | None:
         if regained is not None:
             return regained
     for row in test.expects:
-        low, high = integer(row.get("low")), integer(row.get("high"))
-        if low is None or high is None or low > high or high < begin or row.get("outcome") != "met":
+        low, high = row.low, row.high
+        if low is None or high is None or low > high or high < begin or row.outcome != "met":
             continue
-        if row["code"] == WHOLE_QUORUM if "code" in row else old_lines.is_whole_quorum(row):
+        if row.code == WHOLE_QUORUM if row.code else old_lines.is_whole_quorum(row):
             return _Moment(low, high, "every node's view")
     return None

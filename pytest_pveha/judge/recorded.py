@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
-from typing import Any, Final
+from typing import Final
 
 from pytest_pveha.judge import old_lines
-from pytest_pveha.judge.records import dicts, mapping, real, text
+from pytest_pveha.record.kinds import AuditLine, ExpectLine, GateCheck, ListedTest, RunOpen
 from pytest_pveha.terms import expectations
 from pytest_pveha.terms.finding import Finding
 
@@ -16,26 +16,26 @@ NOT_THERE: Final = "not_there"
 nothing."""
 
 
-def written(row: Mapping[str, Any]) -> list[Finding]:
-    """Return the findings in the line's data."""
-    return [Finding.from_json(found) for found in dicts(row.get("findings"))]
+def of_audit(audit: AuditLine) -> list[Finding]:
+    """Return what an audit found. Any answer but yes has a finding."""
+    return of_check(GateCheck(audit.audit, answer=audit.answer, saw=audit.saw, findings=audit.findings))
 
 
-def of_check(row: Mapping[str, Any]) -> list[Finding]:
-    """Return what a readiness check or an audit found. Any answer but yes has a finding."""
-    if row.get("answer") == "yes":
+def of_check(row: GateCheck) -> list[Finding]:
+    """Return what a readiness check found. Any answer but yes has a finding."""
+    if row.answer == "yes":
         return []
-    return _at_worst(written(row), row.get("answer") == "no") or [old_lines.of_check(row)]
+    return _at_worst(row.findings, row.answer == "no") or [old_lines.of_check(row)]
 
 
-def of_expectation(row: Mapping[str, Any]) -> list[Finding]:
+def of_expectation(row: ExpectLine) -> list[Finding]:
     """Return the finding of an expectation that wasn't seen to be met."""
-    if row.get("outcome") in ("met", NOT_THERE):
+    if row.outcome in ("met", NOT_THERE):
         return []
-    missed = row.get("outcome") == "not_met"
+    missed = row.outcome == "not_met"
     make = expectations.not_met if missed else expectations.not_seen
-    said = text(row.get("condition")) or "an expectation", real(row.get("within")), text(row.get("saw"))
-    return _at_worst(written(row), missed) or [make(expectations.NOT_MET, *said)]
+    said = row.condition or "an expectation", row.within, row.saw
+    return _at_worst(row.findings, missed) or [make(expectations.NOT_MET, *said)]
 
 
 def _at_worst(findings: Iterable[Finding], seen: bool) -> list[Finding]:
@@ -44,13 +44,7 @@ def _at_worst(findings: Iterable[Finding], seen: bool) -> list[Finding]:
     return [one if one.verdict in fitting else replace(one, verdict=fitting[0]).at("fail") for one in findings]
 
 
-def left_out(opened: Mapping[str, Any], listed: str) -> list[tuple[str, str, Finding]]:
+def left_out(opened: RunOpen, listed: str) -> list[tuple[str, str, Finding]]:
     """Return id, title and reason of each test in that list of the opening line."""
-    return [
-        (
-            text(row.get("id")),
-            text(row.get("title")),
-            Finding.from_json(found) if (found := mapping(row.get("finding"))) else old_lines.why_left_out(listed, row),
-        )
-        for row in dicts(opened.get(listed))
-    ]
+    rows: Sequence[ListedTest] = getattr(opened, listed) or ()
+    return [(row.id, row.title, row.finding or old_lines.why_left_out(listed, row)) for row in rows]

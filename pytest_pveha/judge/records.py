@@ -1,121 +1,54 @@
-"""The journal's lines as typed records, grouped by test. Lines with invalid data are named, and nothing is guessed."""
+"""The journal's lines grouped by test and by fault. Lines with invalid data are named, and nothing is guessed."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, TypeVar
 
 from pytest_pveha.judge import old_plans
+from pytest_pveha.record import kinds
 from pytest_pveha.record.journal import Line
-from pytest_pveha.record.kinds import missing
+from pytest_pveha.record.kinds import (
+    KINDS,
+    AnswerLine,
+    AuditLine,
+    BackupLine,
+    ClaimLine,
+    Echo,
+    ExpectLine,
+    FaultFired,
+    FaultLine,
+    FaultPlan,
+    GateCheck,
+    HistoryLine,
+    LedgerLine,
+    LineData,
+    PathLine,
+    RunClose,
+    RunOpen,
+    Samples,
+    SceneLine,
+    Seen,
+    SnapshotLine,
+    TaskRecord,
+    TestClose,
+    Took,
+    WatchLine,
+)
+from pytest_pveha.terms.placement import on_any_node
 
 T = TypeVar("T")
 
 SECOND: Final = 1_000_000_000
-MOST: Final = 1 << 40
-"""A greater count can't be ours."""
-NEVER: Final = 1 << 62
-"""The end (mono ns) of what nobody saw ending."""
 SLOWEST_PERIOD: Final = SECOND
 """The sampler's slowest period (ns)."""
 PROCESSES: Final = "processes:"
 """The begin of the probes' names that say when each node's process table was read."""
 
 
-@dataclass(frozen=True, slots=True)
-class StreakRecord:
-    """Equal answers of one probe in a row. Each was true at some moment between its question and its end."""
-
-    probe: str
-    subject: str
-    answer: str
-    saw: str
-    first: int
-    last: int
-    first_end: int
-    last_end: int
-    count: int
-    worst_gap: int
-    first_out: int | None = None
-    """By when the first question had left, if nobody answered it."""
-
-
-@dataclass(frozen=True, slots=True)
-class Took:
-    """How long the good answers of one probe took between two moments."""
-
-    probe: str
-    since: int
-    until: int
-    took: dict[int, int]
-    """Step of length (see ``record.latency``) → number of answers."""
-
-
-@dataclass(frozen=True, slots=True)
-class Seen:
-    """A value changed from ``old`` to ``new`` between two moments. ``old`` is None at the first look."""
-
-    what: str
-    old: str | None
-    new: str
-    low: int
-    high: int
-    source: str
-
-
-@dataclass(frozen=True, slots=True)
-class FencePathRecord:
-    """What a node's BMC answered to another node. Answers are yes, no or cant_tell."""
-
-    peer: str
-    bmc: str
-    answer: str
-    saw: str
-    seconds: tuple[float, float]
-    """The least time by the peer's clock, and the greatest by ours."""
-    own: str
-    """Whether the BMC belongs to the node that it is meant for."""
-    own_saw: str
-    may: str
-    """Whether our user may switch the node's power."""
-    may_saw: str
-
-
-@dataclass(frozen=True, slots=True)
-class Echo:
-    """Echoes from a node to an address of another machine, in the order of sending. Times are in ms."""
-
-    source: str
-    target: str
-    address: str
-    sent: int
-    """The number of requests; 0 if the node couldn't be asked."""
-    times: tuple[float, ...]
-    ring_average: float | None
-    """The average round trip that corosync measured, in ms."""
-    ring_longest: float | None
-    saw: str
-
-
-@dataclass(frozen=True, slots=True)
-class TaskRecord:
-    """A task of the cluster, which ran between two moments (mono ns). One for several guests has no id."""
-
-    type: str
-    id: str
-    node: str = ""
-    begin: int = 0
-    end: int = NEVER
-
-
-@dataclass(frozen=True, slots=True)
-class FiredRecord:
-    """Nodes that undid a fault by themselves between these moments (mono ns); None if a moment is unknown."""
-
-    nodes: tuple[str, ...]
-    low: int | None
-    high: int | None
+_COUNT_IF_DAMAGED: Final = (kinds.TestOpen, kinds.EventLine, ExpectLine, ClaimLine, AuditLine, TestClose, SceneLine)
+"""What is left of such a line may still fail its test. Nothing is measured from a damaged observation."""
 
 
 @dataclass(slots=True)
@@ -124,7 +57,7 @@ class FaultRecord:
 
     fault: str
     type: str
-    params: dict[str, Any]
+    params: Mapping[str, Any]
     test: str | None
     proves: str = ""
     """The kind of fault of which a test with it proves something."""
@@ -155,7 +88,7 @@ class FaultRecord:
     """Whether it was a short trial before the fault that the test is about."""
     healed_at: int | None = None
     """When the fault was seen to be undone (mono ns)."""
-    fired: list[FiredRecord] = field(default_factory=list)
+    fired: list[FaultFired] = field(default_factory=list)
     """Nodes whose dead-men undid it, though they weren't meant to."""
     unattended: bool = False
     """Whether the nodes were meant to undo it by themselves."""
@@ -186,10 +119,10 @@ class _Index:
         self.seen: dict[str, list[Seen]] = {}
         for seen in test.seen:
             self.seen.setdefault(seen.what, []).append(seen)
-            if "@" in seen.what:
-                self.seen.setdefault(f"{seen.what.partition('@')[0]}@", []).append(seen)
-        self.runs: dict[str, list[StreakRecord]] = {}
-        names = {(subject, probe) for probe, (subject, _, _) in test.watched.items()}
+            if anywhere := on_any_node(seen.what):
+                self.seen.setdefault(anywhere, []).append(seen)
+        self.runs: dict[str, list[Samples]] = {}
+        names = {(watch.subject, probe) for probe, watch in test.watched.items()}
         for run in test.runs:
             self.runs.setdefault(run.probe, []).append(run)
             names.add((run.subject, run.probe))
@@ -217,7 +150,7 @@ class TestFacts:
 
     id: str
     title: str = ""
-    roles: dict[str, Any] = field(default_factory=dict)
+    roles: Mapping[str, str] = field(default_factory=dict)
     opened: bool = False
     opened_at: int | None = None
     is_event: bool = False
@@ -226,30 +159,30 @@ class TestFacts:
     """The event that the test judges."""
     played_at: int | None = None
     """When the event's script had ended (mono ns)."""
-    runs: list[StreakRecord] = field(default_factory=list)
-    watched: dict[str, tuple[str, str, int]] = field(default_factory=dict)
-    """probe → (subject, what, period ns)"""
+    runs: list[Samples] = field(default_factory=list)
+    watched: dict[str, WatchLine] = field(default_factory=dict)
+    """Each probe, with the longest period that it had."""
     took: list[Took] = field(default_factory=list)
     seen: list[Seen] = field(default_factory=list)
     faults: list[FaultRecord] = field(default_factory=list)
-    expects: list[dict[str, Any]] = field(default_factory=list)
-    claims: list[dict[str, Any]] = field(default_factory=list)
+    expects: list[ExpectLine] = field(default_factory=list)
+    claims: list[ClaimLine] = field(default_factory=list)
     claimed_at: int | None = None
     """When the first claim was made (mono ns). What the site does later belongs to its restoration by the run."""
     claimed_until: int | None = None
     """When the last claim was made (mono ns). A readiness check that is asked early makes a claim of its own."""
-    audits: list[dict[str, Any]] = field(default_factory=list)
-    paths: list[FencePathRecord] = field(default_factory=list)
+    audits: list[AuditLine] = field(default_factory=list)
+    paths: list[PathLine] = field(default_factory=list)
     echoes: list[Echo] = field(default_factory=list)
     asks: dict[str, int] = field(default_factory=dict)
     """Step that people were asked to do → when they were asked (mono ns)."""
-    answers: dict[str, tuple[str, int, int]] = field(default_factory=dict)
-    """Step → the answer, and the two moments (mono ns) between which it came."""
-    ledger: list[dict[str, Any]] = field(default_factory=list)
+    answers: dict[str, AnswerLine] = field(default_factory=dict)
+    """Step → what people answered."""
+    ledger: list[LedgerLine] = field(default_factory=list)
     """Readings of canaries' numbered writes, in order; see ``judge.measures.writes``."""
-    backups: list[dict[str, Any]] = field(default_factory=list)
+    backups: list[BackupLine] = field(default_factory=list)
     """The newest backup of each guest for which somebody looked for one."""
-    scene: dict[str, Any] = field(default_factory=dict)
+    scene: SceneLine = field(default_factory=SceneLine)
     """The site right before the first fault, for the rules of every test; see ``judge.rules``."""
     tasks: list[TaskRecord] | None = None
     """The tasks that the cluster ran; None if nobody asked."""
@@ -257,10 +190,8 @@ class TestFacts:
     """Those that failed, each with its error."""
     repairs: list[str] = field(default_factory=list)
     """What the run put right after the test, since the cluster didn't."""
-    closes: list[dict[str, Any]] = field(default_factory=list)
+    closes: list[TestClose] = field(default_factory=list)
     spoilt: list[str] = field(default_factory=list)
-    patient: set[str] = field(default_factory=set)
-    """Probes that send their next question while earlier ones still wait for an answer."""
     _indexed: _Index | None = field(default=None, repr=False, compare=False)
 
     @property
@@ -273,7 +204,7 @@ class TestFacts:
         """Return what was seen of ``what``, in the journal's order. A name that ends in ``@`` stands for any node."""
         return self._index.seen.get(what, ())
 
-    def sampled(self, probe: str) -> Sequence[StreakRecord]:
+    def sampled(self, probe: str) -> Sequence[Samples]:
         """Return the probe's streaks in order of sending."""
         return self._index.runs.get(probe, ())
 
@@ -281,7 +212,7 @@ class TestFacts:
         """Return how long the probe's answers took, in the journal's order."""
         return self._index.took.get(probe, ())
 
-    def probes(self, subject: str) -> dict[str, list[StreakRecord]]:
+    def probes(self, subject: str) -> dict[str, list[Samples]]:
         """Return the subject's probes, each with its streaks in order of sending."""
         index = self._index
         return {name: index.runs.get(name, []) for name in index.probes.get(subject, ())}
@@ -296,8 +227,11 @@ class TestFacts:
 
     def limit(self, probe: str) -> int:
         """Return the longest gap (ns) in which the probe still counts as watched: two of its slowest periods."""
-        _, _, period = self.watched.get(probe, ("", "", 0))
-        return 2 * max(period, SLOWEST_PERIOD)
+        return 2 * max(self.watch(probe).period_ms * 1_000_000, SLOWEST_PERIOD)
+
+    def watch(self, probe: str) -> WatchLine:
+        """Return how the probe was announced; an empty line if it wasn't."""
+        return self.watched.get(probe) or WatchLine()
 
     def fault(self) -> FaultRecord | None:
         """Return the fault that the test is about: the first one that was injected, or else planned."""
@@ -317,20 +251,33 @@ class TestFacts:
 class Facts:
     """Everything that the journal says about the run."""
 
-    open: Line | None = None
-    close: Line | None = None
+    open: RunOpen | None = None
+    close: RunClose | None = None
+    closing: Line | None = None
+    """The line that has ``close``."""
     first: Line | None = None
     last: Line | None = None
-    gates: list[dict[str, Any]] = field(default_factory=list)
+    gates: list[GateCheck] = field(default_factory=list)
     tests: dict[str, TestFacts] = field(default_factory=dict)
     events: dict[str, TestFacts] = field(default_factory=dict)
     faults: list[FaultRecord] = field(default_factory=list)
-    found: dict[str, Any] | None = None
+    found: Mapping[str, Any] | None = None
     """The site at the beginning of the run."""
-    history: dict[str, Any] | None = None
+    history: HistoryLine | None = None
     """What earlier runs proved, and what can be proven."""
-    left: dict[str, Any] | None = None
+    left: SnapshotLine | None = None
     """The comparison of the site at the end with the site at the beginning; None if there was none."""
+
+    @property
+    def opened(self) -> RunOpen:
+        """The opening line; an empty one if the journal has none."""
+        return self.open or RunOpen()
+
+    @property
+    def finished(self) -> str | None:
+        """When the run ended, or else when its last line was written (UTC)."""
+        last = self.closing or self.last
+        return None if last is None else last.utc
 
 
 def gather(lines: Sequence[Line]) -> Facts:
@@ -338,22 +285,15 @@ def gather(lines: Sequence[Line]) -> Facts:
     facts = Facts(first=lines[0] if lines else None, last=lines[-1] if lines else None)
     by_name: dict[str, FaultRecord] = {}
     for line in lines:
-        if line.kind == "run.open":
-            facts.open = facts.open or line
-        elif line.kind == "run.close":
-            facts.close = line
-        elif line.kind == "snapshot" and line.data.get("as") == "left":
-            facts.left = line.data
-        elif line.kind == "snapshot" and line.data.get("as") == "found":
-            facts.found = mapping(line.data.get("site"))
-        elif line.kind == "history":
-            facts.history = facts.history or line.data
-        elif line.kind == "gate":
-            facts.gates += dicts(line.data.get("checks")) or [{"id": "?", "title": "an empty gate", "answer": "?"}]
-        elif line.kind.startswith("fault."):
-            _fault(facts, by_name, line)
-        elif line.kind in _TAKERS:
-            _test_line(facts, line)
+        model = KINDS.get(line.kind)
+        if model is None:
+            continue
+        if issubclass(model, FaultLine):
+            _take_of_fault(facts, by_name, line, model.from_json(line.data))
+        elif model in (RunOpen, RunClose, SnapshotLine, HistoryLine, kinds.GateLine):
+            _take_of_run(facts, line, model.from_json(line.data))
+        else:
+            _take_of_test(facts, line, model)
     for test in facts.tests.values():
         test.runs.sort(key=lambda run: (run.first, run.last, run.probe))
     _share_events(facts)
@@ -375,7 +315,7 @@ def _with_event(test: TestFacts, event: TestFacts | None) -> TestFacts:
 
     What the site did after the event's script had ended belongs to its restoration by the run.
     """
-    if test.closes and all(text(close.get("outcome")) == "skipped" for close in test.closes):
+    if test.closes and all(close.outcome == "skipped" for close in test.closes):
         return test  # it judges nothing
     if event is None:
         return replace(test, spoilt=[*test.spoilt, f"record of {test.event} is missing"])
@@ -404,282 +344,141 @@ def _test(facts: Facts, name: str) -> TestFacts:
     return facts.tests[name]
 
 
-def _test_line(facts: Facts, line: Line) -> None:
+def _take_of_run(facts: Facts, line: Line, data: LineData) -> None:
+    match data:
+        case RunOpen():
+            facts.open = facts.open or data
+        case RunClose():
+            facts.close, facts.closing = data, line
+        case SnapshotLine(as_="left"):
+            facts.left = data
+        case SnapshotLine(as_="found"):
+            facts.found = data.site
+        case HistoryLine():
+            facts.history = facts.history or data
+        case kinds.GateLine():
+            facts.gates += data.checks or [GateCheck("?", "an empty gate", "?")]
+
+
+def _take_of_fault(facts: Facts, by_name: dict[str, FaultRecord], line: Line, data: FaultLine) -> None:
+    if isinstance(data, FaultPlan) or data.fault not in by_name:
+        # Lines of a fault that was never planned are kept too: they can only make the verdict worse.
+        by_name[data.fault] = _planned(data if isinstance(data, FaultPlan) else FaultPlan(data.fault), line.test)
+        facts.faults.append(by_name[data.fault])
+        if line.test:
+            _test(facts, line.test).faults.append(by_name[data.fault])
+    fault = by_name[data.fault]
+    fault.kinds.add(line.kind)
+    match data:
+        case kinds.FaultInject():
+            fault.before, fault.after = data.before, data.after
+        case kinds.FaultEffect():
+            fault.effect, fault.effect_saw = data.answer, data.saw
+            fault.effect_low, fault.effect_high = data.low, data.high
+        case kinds.FaultHeal() if fault.heal_at is None:
+            fault.heal_at = line.mono
+        case kinds.FaultHealed():
+            fault.healed, fault.healed_saw = data.answer, data.saw
+            if fault.healed == "yes" and fault.healed_at is None:
+                fault.healed_at = line.mono
+        case FaultFired() if not fault.unattended:
+            fault.fired.append(replace(data, nodes=data.nodes or ["?"]))
+        case kinds.FaultClose():
+            fault.outcome = data.outcome
+
+
+def _planned(plan: FaultPlan, test: str | None) -> FaultRecord:
+    about = plan.about or old_plans.about(plan)
+    return FaultRecord(
+        plan.fault,
+        plan.type or "fault",
+        plan.params,
+        test,
+        proves=about.proves,
+        of=tuple(about.of) or ("the site",),
+        down=tuple(about.of if about.down is None else about.down),
+        hung=tuple(about.hung),
+        bites_when_seen=about.bites_when_seen,
+        ends_feeding=about.ends_feeding,
+        restores=about.restores or "",
+        trial=plan.trial,
+        unattended=plan.unattended,
+    )
+
+
+def _take_of_test(facts: Facts, line: Line, model: type[LineData]) -> None:
+    """Add the line to its test's facts. Any damage is noted there, and makes the test inconclusive at best."""
     name = line.test
-    if line.kind == "test.open" and name is None:
-        name = text(line.data.get("id"))
+    if name is None and model is kinds.TestOpen:
+        name = kinds.TestOpen.from_json(line.data).id
     if not name:
         return
     test = _test(facts, name)
-    lacking = missing(line.kind, line.data)
-    if lacking or not _TAKERS[line.kind](test, line):
-        what = f"lacks {', '.join(lacking)}" if lacking else "has invalid data"
-        test.spoilt.append(f"line {line.seq + 1} ({line.kind}) {what}")
+    if lacking := model.missing(line.data):
+        test.spoilt.append(f"line {line.seq + 1} ({line.kind}) lacks {', '.join(lacking)}")
+        return
+    data = model.intact(line.data)
+    if data is None or not data.is_sound:
+        test.spoilt.append(f"line {line.seq + 1} ({line.kind}) has invalid data")
+        if model in _COUNT_IF_DAMAGED:
+            _take_step(test, model.from_json(line.data), line.mono)
+    elif not _take_observation(test, data):
+        _take_step(test, data, line.mono)
 
 
-def _fault(facts: Facts, by_name: dict[str, FaultRecord], line: Line) -> None:
-    data = line.data
-    name = text(data.get("fault"))
-    if line.kind == "fault.plan" or name not in by_name:
-        # Lines of a fault that was never planned are kept too: they can only make the verdict worse.
-        fault = _planned(name, data, line.test)
-        by_name[name] = fault
-        facts.faults.append(fault)
-        if line.test:
-            _test(facts, line.test).faults.append(fault)
-    fault = by_name[name]
-    fault.kinds.add(line.kind)
-    if line.kind == "fault.plan":
-        fault.trial = data.get("trial") is True
-        fault.unattended = data.get("unattended") is True
-    if line.kind == "fault.inject":
-        fault.before, fault.after = integer(data.get("before")), integer(data.get("after"))
-    elif line.kind == "fault.effect":
-        fault.effect, fault.effect_saw = text(data.get("answer")), text(data.get("saw"))
-        fault.effect_low, fault.effect_high = integer(data.get("low")), integer(data.get("high"))
-    elif line.kind == "fault.heal":
-        fault.heal_at = line.mono if fault.heal_at is None else fault.heal_at
-    elif line.kind == "fault.healed":
-        fault.healed, fault.healed_saw = text(data.get("answer")), text(data.get("saw"))
-        if fault.healed == "yes" and fault.healed_at is None:
-            fault.healed_at = line.mono
-    elif line.kind == "fault.fired":
-        bounds = integer(data.get("low")), integer(data.get("high"))
-        if not fault.unattended:
-            fault.fired.append(FiredRecord(tuple(strings(data.get("nodes")) or ["?"]), *bounds))
-    elif line.kind == "fault.close":
-        fault.outcome = text(data.get("outcome"))
-
-
-def _planned(name: str, data: dict[str, Any], test: str | None) -> FaultRecord:
-    kind, params = text(data.get("type")) or "fault", mapping(data.get("params"))
-    about = mapping(data.get("about")) or old_plans.about(name, kind, params)
-    return FaultRecord(
-        name,
-        kind,
-        params,
-        test,
-        proves=text(about.get("proves")),
-        of=tuple(strings(about.get("of"))) or ("the site",),
-        down=tuple(strings(about.get("down", about.get("of")))),
-        hung=tuple(strings(about.get("hung"))),
-        bites_when_seen=about.get("bites_when_seen") is True,
-        ends_feeding=about.get("ends_feeding") is True,
-        restores=text(about.get("restores")),
-    )
-
-
-def _take_open(test: TestFacts, line: Line) -> bool:
-    test.opened = True
-    test.opened_at = line.mono if test.opened_at is None else test.opened_at
-    test.title = text(line.data.get("title")) or test.title
-    test.roles = mapping(line.data.get("roles"))
-    test.is_event = line.data.get("event") is True
+def _take_observation(test: TestFacts, data: LineData) -> bool:
+    """Add what was observed on the site. Return False if the line is no observation."""
+    match data:
+        case Seen():
+            test.seen.append(data)
+        case LedgerLine():
+            test.ledger.append(data)
+        case Took():
+            test.took.append(data)
+        case Samples():
+            test.runs.append(data)
+        case WatchLine():
+            test.watched[data.probe] = replace(data, period_ms=max(data.period_ms, test.watch(data.probe).period_ms))
+        case PathLine():
+            test.paths.append(data)
+        case Echo():
+            test.echoes.append(data)
+        case BackupLine():
+            test.backups.append(data)
+        case kinds.TasksLine():
+            test.tasks, test.failed_tasks = list(data.tasks), list(data.failed)
+        case _:
+            return False
     return True
 
 
-def _take_event(test: TestFacts, line: Line) -> bool:
-    test.event = text(line.data["event"])
-    return bool(test.event)
-
-
-def _take_played(test: TestFacts, line: Line) -> bool:
-    test.played_at = line.mono
-    return True
-
-
-def _take_watch(test: TestFacts, line: Line) -> bool:
-    probe, subject = text(line.data.get("probe")), text(line.data.get("subject"))
-    period = integer(line.data.get("period_ms"))
-    if not probe or not subject:
-        return False
-    known = test.watched.get(probe, ("", "", 0))[2]
-    test.watched[probe] = (subject, text(line.data.get("what")), max(known, (period or 0) * 1_000_000))
-    if "patience_ms" in line.data:
-        test.patient.add(probe)
-    return period is not None
-
-
-def _take_samples(test: TestFacts, line: Line) -> bool:
-    data = line.data
-    keys = ("first", "last", "first_end", "last_end", "count", "worst_gap")
-    numbers = [integer(data.get(key)) for key in keys]
-    words = [text(data.get(key)) for key in ("probe", "subject", "answer")]
-    if any(number is None for number in numbers) or not all(words) or words[2] not in ("good", "bad", "unknown"):
-        return False
-    first, last, first_end, last_end, count, worst_gap = (number for number in numbers if number is not None)
-    if not (first <= last <= last_end and first <= first_end <= last_end and count >= 1):
-        return False
-    out = integer(data.get("first_out"))
-    if "first_out" in data and (out is None or not first <= out <= first_end):
-        return False
-    probe, subject, answer = words
-    test.runs.append(
-        StreakRecord(
-            probe, subject, answer, text(data.get("saw")), first, last, first_end, last_end, count, worst_gap, out
-        )
-    )
-    return True
-
-
-def _take_took(test: TestFacts, line: Line) -> bool:
-    data = line.data
-    probe, since, until = text(data["probe"]), integer(data["since"]), integer(data["until"])
-    rows = data["took"] if isinstance(data["took"], list) else [None]
-    pairs = [row for row in rows if isinstance(row, list) and len(row) == 2]
-    counts = {steps: count for row in pairs if (steps := integer(row[0])) is not None and (count := integer(row[1]))}
-    if not probe or since is None or until is None or not since <= until or len(counts) < len(rows):
-        return False
-    if any(not (0 <= steps < MOST and 0 < count < MOST) for steps, count in counts.items()):
-        return False
-    test.took.append(Took(probe, since, until, counts))
-    return True
-
-
-def _take_seen(test: TestFacts, line: Line) -> bool:
-    data = line.data
-    low, high, what = integer(data.get("low")), integer(data.get("high")), text(data.get("what"))
-    if low is None or high is None or low > high or not what:
-        return False
-    old = None if data.get("old") is None else _word(data["old"])
-    test.seen.append(Seen(what, old, _word(data.get("new")), low, high, text(data.get("source"))))
-    return True
-
-
-def _take_expect(test: TestFacts, line: Line) -> bool:
-    test.expects.append(line.data)
-    return line.data.get("outcome") in ("met", "not_met", "cant_tell", "not_there")
-
-
-def _take_claim(test: TestFacts, line: Line) -> bool:
-    test.claims.append(line.data)
-    test.claimed_at = line.mono if test.claimed_at is None else test.claimed_at
-    test.claimed_until = line.mono
-    return True
-
-
-def _take_audit(test: TestFacts, line: Line) -> bool:
-    test.audits.append(line.data)
-    return line.data.get("answer") in ("yes", "no", "cant_tell")
-
-
-def _take_path(test: TestFacts, line: Line) -> bool:
-    data = line.data
-    peer, bmc, before, after = text(data["peer"]), text(data["bmc"]), integer(data["before"]), integer(data["after"])
-    answers = [data[key] for key in ("answer", "own", "may")]
-    least = real(data["least"])
-    if not (peer and bmc and all(answer in ("yes", "no", "cant_tell") for answer in answers)):
-        return False
-    if before is None or after is None or least is None or not after - before >= 0 or least < 0:
-        return False
-    most = -((before - after) // 1000) / 1_000_000
-    texts = [text(data[key]) for key in ("saw", "own_saw", "may_saw")]
-    times = (min(least, most), most)
-    answer, own, may = answers
-    test.paths.append(FencePathRecord(peer, bmc, answer, texts[0], times, own, texts[1], may, texts[2]))
-    return True
-
-
-def _take_echo(test: TestFacts, line: Line) -> bool:
-    data = line.data
-    source, target, sent = text(data["source"]), text(data["target"]), integer(data["sent"])
-    given = data["times"] if isinstance(data["times"], list) else [None]
-    times = [real(time) for time in given]
-    if (
-        not (source and target)
-        or sent is None
-        or not len(times) <= sent
-        or any(time is None or time < 0 for time in times)
-    ):
-        return False
-    own = real(data["ring_average"]), real(data["ring_longest"])
-    kept = tuple(time for time in times if time is not None)
-    test.echoes.append(Echo(source, target, text(data["address"]), sent, kept, *own, text(data["saw"])))
-    return True
-
-
-def _take_ask(test: TestFacts, line: Line) -> bool:
-    step = text(line.data["step"])
-    test.asks.setdefault(step, line.mono)
-    return bool(step)
-
-
-def _take_answer(test: TestFacts, line: Line) -> bool:
-    data = line.data
-    step, word, low, high = text(data["step"]), text(data["answer"]), integer(data["low"]), integer(data["high"])
-    if not step or not word or low is None or high is None or low > high:
-        return False
-    test.answers[step] = word, low, high
-    return True
-
-
-def _take_ledger(test: TestFacts, line: Line) -> bool:
-    asked, answered = integer(line.data["asked"]), integer(line.data["answered"])
-    if not text(line.data["guest"]) or not text(line.data["event"]) or asked is None or answered is None:
-        return False
-    test.ledger.append(line.data)
-    return asked <= answered
-
-
-def _take_backup(test: TestFacts, line: Line) -> bool:
-    test.backups.append(line.data)
-    return real(line.data["least"]) is not None and real(line.data["most"]) is not None
-
-
-def _take_scene(test: TestFacts, line: Line) -> bool:
-    test.scene = test.scene or line.data
-    return isinstance(line.data["guests"], dict) and isinstance(line.data["nodes"], list)
-
-
-def _take_tasks(test: TestFacts, line: Line) -> bool:
-    rows = line.data["tasks"] if isinstance(line.data["tasks"], list) else [None]
-    test.tasks = [task for row in rows if (task := _task(row)) is not None]
-    test.failed_tasks = strings(line.data.get("failed"))
-    return len(test.tasks) == len(rows)
-
-
-def _task(row: object) -> TaskRecord | None:
-    match row:
-        case [str(kind), str(of)]:
-            return TaskRecord(kind, of)
-        case [str(kind), str(of), str(node), int(begin), int(end)]:
-            return TaskRecord(kind, of, node, begin, end)
-    return None
-
-
-def _take_note(test: TestFacts, line: Line) -> bool:
-    if line.data.get("repaired") is True:
-        test.repairs.append(text(line.data["text"]))
-    return True
-
-
-def _take_close(test: TestFacts, line: Line) -> bool:
-    test.closes.append(line.data)
-    return True
-
-
-_TAKERS: Final = {
-    "test.open": _take_open,
-    "event": _take_event,
-    "played": _take_played,
-    "watch": _take_watch,
-    "samples": _take_samples,
-    "took": _take_took,
-    "seen": _take_seen,
-    "expect": _take_expect,
-    "claim": _take_claim,
-    "audit": _take_audit,
-    "path": _take_path,
-    "echo": _take_echo,
-    "ask": _take_ask,
-    "answer": _take_answer,
-    "backup": _take_backup,
-    "ledger": _take_ledger,
-    "scene": _take_scene,
-    "tasks": _take_tasks,
-    "note": _take_note,
-    "test.close": _take_close,
-}
+def _take_step(test: TestFacts, data: LineData, mono: int) -> None:
+    """Add what the test did at that moment."""
+    match data:
+        case kinds.TestOpen():
+            test.opened, test.opened_at = True, mono if test.opened_at is None else test.opened_at
+            test.title, test.roles, test.is_event = data.title or test.title, data.roles, data.event
+        case kinds.EventLine():
+            test.event = data.event
+        case kinds.Played():
+            test.played_at = mono
+        case SceneLine() if test.scene == SceneLine():
+            test.scene = data
+        case ExpectLine():
+            test.expects.append(data)
+        case ClaimLine():
+            test.claims.append(data)
+            test.claimed_at, test.claimed_until = mono if test.claimed_at is None else test.claimed_at, mono
+        case AuditLine():
+            test.audits.append(data)
+        case kinds.AskLine():
+            test.asks.setdefault(data.step, mono)
+        case AnswerLine():
+            test.answers[data.step] = data
+        case kinds.Note(repaired=True):
+            test.repairs.append(data.text)
+        case TestClose():
+            test.closes.append(data)
 
 
 def integer(value: object) -> int | None:
@@ -712,12 +511,6 @@ def strings(value: object) -> list[str]:
     return [item for item in value if isinstance(item, str)] if isinstance(value, list) else []
 
 
-def _word(value: object) -> str:
-    if isinstance(value, bool):
-        return "yes" if value else "no"
-    return value if isinstance(value, str) else str(value)
-
-
-def known(runs: Iterable[StreakRecord]) -> list[StreakRecord]:
+def known(runs: Iterable[Samples]) -> list[Samples]:
     """Return the streaks without those whose answer is unknown."""
     return [run for run in runs if run.answer != "unknown"]

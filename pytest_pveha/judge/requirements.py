@@ -14,7 +14,7 @@ from typing import Any, Final, Protocol
 
 from pytest_pveha.judge import recorded
 from pytest_pveha.judge.coverage import earlier_proofs
-from pytest_pveha.judge.records import Facts, TestFacts, integer, mapping, strings
+from pytest_pveha.judge.records import Facts, TestFacts, mapping, strings
 from pytest_pveha.judge.rules import SINCE
 from pytest_pveha.record.rules import UNNUMBERED
 from pytest_pveha.terms import verdicts
@@ -229,11 +229,10 @@ class Answered:
 
 def answers(tests: Sequence[Judged], facts: Facts, table: Sequence[Requirement] = REQUIREMENTS) -> tuple[Answered, ...]:
     """Return the verdict on every requirement of the table, by these tests alone."""
-    opened = {} if facts.open is None else facts.open.data
     left_out = {
         name: why
         for key in ("not_asked", "not_selected")
-        for name, _, why in recorded.left_out(opened, key)
+        for name, _, why in recorded.left_out(facts.opened, key)
         if why.code != COVERED.name
     }
     return tuple(_answer(requirement, tests, facts, left_out) for requirement in table)
@@ -324,13 +323,12 @@ def _without_result(
 
     Journals under older rules are judged as before: only the guests of this run were looked for.
     """
-    opened = {} if facts.open is None else facts.open.data
-    old = (integer(opened.get("rules")) or UNNUMBERED) < SINCE
+    old = (facts.opened.rules or UNNUMBERED) < SINCE
     if not requirement.each or (old and requirement.each == "nodes"):
         return
     if not any(test.verdict == "accepted" for test in ran.values()):
         return
-    everybody = set(mapping(mapping(facts.found).get(requirement.each)))
+    everybody = set(mapping((facts.found or {}).get(requirement.each)))
     if not everybody:
         yield f"which {'nodes there are' if requirement.each == 'nodes' else 'guests HA has'} is not on record"
     earlier = earlier_proofs(facts)
@@ -339,8 +337,8 @@ def _without_result(
         for test in tests
         if test.verdict == "accepted" and test.id in facts.tests
         for claim in facts.tests[test.id].claims
-        if claim.get("measure") == requirement.shown_by
-        for node in strings(mapping(claim.get("params")).get("nodes"))
+        if claim.measure == requirement.shown_by
+        for node in strings(claim.params.get("nodes"))
     }
     for path in requirement.of_each:
         here = [name for name in ran if is_named(path, name)]

@@ -5,7 +5,9 @@ from __future__ import annotations
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge.intervals import changes
-from pytest_pveha.judge.records import Seen, TestFacts, mapping, strings, text
+from pytest_pveha.judge.records import TestFacts
+from pytest_pveha.record.kinds import Seen
+from pytest_pveha.terms.placement import Placement
 
 
 def begin_of_faults(test: TestFacts) -> int | None:
@@ -15,20 +17,20 @@ def begin_of_faults(test: TestFacts) -> int | None:
 
 def claimed(test: TestFacts, *measures: str) -> set[str]:
     """Return the subjects of the test's claims of these measures."""
-    return {text(claim.get("subject")) for claim in test.claims if text(claim.get("measure")) in measures}
+    return {claim.subject for claim in test.claims if claim.measure in measures}
 
 
 def nodes(test: TestFacts) -> list[str]:
     """Return the site's nodes. Raises Inconclusive if the journal doesn't describe the site before the fault."""
-    if names := strings(test.scene.get("nodes")):
+    if names := list(test.scene.nodes):
         return names
     raise Inconclusive("where the guests ran before the fault is not on record")
 
 
 def running(test: TestFacts) -> dict[str, str]:
     """Return the guests that ran before the first fault, with their nodes."""
-    places = {sid: text(mapping(row).get("was")) for sid, row in sorted(mapping(test.scene.get("guests")).items())}
-    return {sid: was.partition("@")[2] for sid, was in places.items() if was.startswith("running@")}
+    places = {sid: Placement.of(guest.was) for sid, guest in sorted(test.scene.guests.items())}
+    return {sid: was.node for sid, was in places.items() if was.state == "running"}
 
 
 def reset(test: TestFacts) -> set[str]:
@@ -43,7 +45,7 @@ def boots(test: TestFacts, node: str) -> list[Seen]:
 
 def reach_is_known(test: TestFacts) -> bool:
     """Return whether each fault names the nodes and guests that it takes down. Older plans may name a switch."""
-    known = {*nodes(test), *mapping(test.scene.get("guests"))}
+    known = {*nodes(test), *test.scene.guests}
     return all(known.issuperset(fault.down) for fault in test.faults)
 
 

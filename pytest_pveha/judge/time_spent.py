@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from pytest_pveha.judge.records import SECOND, Facts, integer
+from pytest_pveha.judge.records import SECOND, Facts
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,9 +42,9 @@ class Spent:
 
 def spent(facts: Facts) -> Spent | None:
     """Return how the run's time was spent; None if the journal doesn't say it or the run broke nothing."""
-    if facts.first is None or facts.close is None or not facts.faults:
+    if facts.first is None or facts.close is None or facts.closing is None or not facts.faults:
         return None
-    waited, watched = integer(facts.close.data.get("waited")), integer(facts.close.data.get("watched"))
+    waited, watched = facts.close.waited, facts.close.watched
     if waited is None or watched is None or min(waited, watched) < 0:
         return None
-    return Spent((facts.close.mono - facts.first.mono) / SECOND, waited / SECOND, watched / SECOND)
+    return Spent((facts.closing.mono - facts.first.mono) / SECOND, waited / SECOND, watched / SECOND)

@@ -7,8 +7,9 @@ from dataclasses import dataclass
 from itertools import zip_longest
 
 from pytest_pveha.judge.phases import phases, zero_of
-from pytest_pveha.judge.records import PROCESSES, FencePathRecord, StreakRecord, TestFacts, gather, integer, real, text
+from pytest_pveha.judge.records import PROCESSES, TestFacts, gather
 from pytest_pveha.record.journal import Line
+from pytest_pveha.record.kinds import ExpectLine, PathLine, Samples
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +77,7 @@ class TestTimeline:
     probes: tuple[ProbeTimeline, ...]
     marks: tuple[ChartedMoment, ...]
     expectations: tuple[Expectation, ...]
-    paths: tuple[FencePathRecord, ...] = ()
+    paths: tuple[PathLine, ...] = ()
     broken: tuple[ChartedFault, ...] = ()
 
 
@@ -93,7 +94,7 @@ def _timeline(test: TestFacts) -> TestTimeline:
     return TestTimeline(
         test=test.id,
         title=test.title,
-        roles=tuple(sorted((role, text(node)) for role, node in test.roles.items())),
+        roles=tuple(sorted((role, node) for role, node in test.roles.items())),
         has_fault=fault is not None,
         probes=tuple(_probe(test, name, zero) for name in names),
         marks=_marks(test, zero),
@@ -109,7 +110,7 @@ def _timeline(test: TestFacts) -> TestTimeline:
 
 def _probe(test: TestFacts, name: str, zero: int) -> ProbeTimeline:
     runs = test.sampled(name)
-    subject, what, _ = test.watched.get(name, (runs[0].subject if runs else "", "", 0))
+    watch = test.watch(name)
     limit = test.limit(name)
     followed = zip_longest(runs, runs[1:])
     segments = tuple(
@@ -117,10 +118,10 @@ def _probe(test: TestFacts, name: str, zero: int) -> ProbeTimeline:
         for run, following in followed
         if run is not None
     )
-    return ProbeTimeline(name, subject, what, segments)
+    return ProbeTimeline(name, watch.subject or runs[0].subject, watch.what, segments)
 
 
-def _end(run: StreakRecord, following: StreakRecord | None, limit: int) -> int:
+def _end(run: Samples, following: Samples | None, limit: int) -> int:
     """Return until when the last answer counts: until the next question, unless that came too late."""
     if following is None or following.first - run.last_end > limit:
         return run.last_end
@@ -143,18 +144,17 @@ def _marks(test: TestFacts, zero: int) -> tuple[ChartedMoment, ...]:
 def _audits(test: TestFacts) -> Iterator[Expectation]:
     """Yield what audits and checks saw. After a fault there are a dozen, so those that found nothing are left out."""
     for row in test.audits:
-        if row.get("answer") != "yes" or not test.faults:
-            name, answer, saw = (text(row.get(key)) for key in ("audit", "answer", "saw"))
-            yield Expectation(f"check {name}", None, answer, saw, None, None)
+        if row.answer != "yes" or not test.faults:
+            yield Expectation(f"check {row.audit}", None, row.answer, row.saw, None, None)
 
 
-def _expectation(row: dict[str, object], zero: int) -> Expectation:
-    low, high = integer(row.get("low")), integer(row.get("high"))
+def _expectation(row: ExpectLine, zero: int) -> Expectation:
+    low, high = row.low, row.high
     return Expectation(
-        condition=text(row.get("condition")),
-        within=real(row.get("within")),
-        outcome=text(row.get("outcome")),
-        saw=text(row.get("saw")),
+        condition=row.condition,
+        within=row.within,
+        outcome=row.outcome,
+        saw=row.saw,
         low=None if low is None else _since(low, zero),
         high=None if high is None else _since(high, zero),
     )

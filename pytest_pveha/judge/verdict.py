@@ -15,10 +15,11 @@ from pytest_pveha.judge import fault_findings, recorded, rules
 from pytest_pveha.judge.coverage import Coverage, coverage
 from pytest_pveha.judge.one_test import ABSENT, TestVerdict, judged
 from pytest_pveha.judge.recorded import NOT_THERE
-from pytest_pveha.judge.records import Facts, dicts, gather, integer, mapping, strings, text
+from pytest_pveha.judge.records import Facts, gather
 from pytest_pveha.judge.requirements import Answered, answers
 from pytest_pveha.judge.time_spent import Spent, spent
 from pytest_pveha.record.journal import Line
+from pytest_pveha.record.kinds import Draw, GateCheck, RecordedApproval, RunOpen, SnapshotLine
 from pytest_pveha.record.rules import UNNUMBERED
 from pytest_pveha.terms import verdicts
 from pytest_pveha.terms.finding import Code, Finding, define, in_words
@@ -69,20 +70,6 @@ class Left:
 
 
 @dataclass(frozen=True, slots=True)
-class RecordedApproval:
-    """The second signature that armed the run, as checked at its beginning."""
-
-    approved_by: str
-    key: str
-    """The key's fingerprint."""
-    plan_digest: str
-
-    def to_json(self) -> dict[str, str]:
-        """Return the approval's object in verdict.json."""
-        return {"approved_by": self.approved_by, "key": self.key, "plan_digest": self.plan_digest}
-
-
-@dataclass(frozen=True, slots=True)
 class Verdict:
     """The verdict on a run."""
 
@@ -94,7 +81,7 @@ class Verdict:
     verdict: str
     scope: str
     gate: str
-    checks: tuple[dict[str, Any], ...]
+    checks: tuple[GateCheck, ...]
     unproven: tuple[tuple[str, Finding], ...]
     """What isn't proven: the run as a whole, a test or a measure, each with the reason."""
     tests: tuple[TestVerdict, ...]
@@ -130,7 +117,7 @@ class Verdict:
             "finished": self.finished,
             "verdict": self.verdict,
             "scope": self.scope,
-            "gate": {"verdict": self.gate, "checks": list(self.checks)},
+            "gate": {"verdict": self.gate, "checks": [check.to_json() for check in self.checks]},
             "not_proven": [{"id": name, "reason": why.text, "finding": why.to_json()} for name, why in self.unproven],
             "tests": [test.to_json() for test in self.tests],
             "requirements": [requirement.to_json() for requirement in self.requirements],
@@ -164,8 +151,8 @@ def exit_code(verdict: str) -> int:
 def judge(lines: Sequence[Line]) -> Verdict:
     """Judge the journal's lines. Never raises, whatever they contain."""
     facts = gather(lines)
-    opened = {} if facts.open is None else facts.open.data
-    levels = Levels.from_json(opened.get("levels"))
+    opened = facts.opened
+    levels = Levels.from_json(opened.levels)
     gate = _gate(facts, levels)
     tests = _tests(facts, gate, levels)
     overall = _overall(facts, tests)
@@ -187,21 +174,21 @@ def judge(lines: Sequence[Line]) -> Verdict:
         *left_out,
     ]
     return Verdict(
-        run=text(opened.get("run")),
-        site=text(opened.get("site")),
-        simulated=opened.get("simulated") is not False,
+        run=opened.run,
+        site=opened.site,
+        simulated=opened.simulated,
         started=None if facts.first is None else facts.first.utc,
-        finished=None if facts.last is None else (facts.close or facts.last).utc,
-        verdict=_spelled(worst, partial=bool(opened.get("partial") or left_out), opened=opened),
-        scope=text(opened.get("scope")),
+        finished=facts.finished,
+        verdict=_spelled(worst, partial=bool(opened.partial or left_out), opened=opened),
+        scope=opened.scope,
         gate="not applicable" if gate is None else gate.verdict,
         checks=tuple(facts.gates),
         unproven=tuple(unproven),
         tests=tuple(tests),
         left=_left(facts.left),
         spent=spent(facts),
-        approval=_approval(opened.get("approval")),
-        campaign=_campaign(opened.get("campaign")),
+        approval=_approval(opened.approval),
+        campaign=_campaign(opened.campaign),
         requirements=answers(tests, facts),
         coverage=coverage(tests, facts),
         levels=levels,
@@ -214,47 +201,41 @@ def _cause(test: TestVerdict) -> Finding:
 
 def _not_there(facts: Facts) -> list[tuple[str, Finding]]:
     """Return checks and expectations about parts that the site doesn't have, each once."""
-    absent = [check for check in facts.gates if check.get("answer") == NOT_THERE]
-    checks = [(text(row.get("title")), text(row.get("saw"))) for row in absent]
+    absent = [check for check in facts.gates if check.answer == NOT_THERE]
+    checks = [(row.title, row.saw) for row in absent]
     waits = [
-        (text(row.get("condition")), text(row.get("saw")))
-        for test in facts.tests.values()
-        for row in test.expects
-        if row.get("outcome") == NOT_THERE
+        (row.condition, row.saw) for test in facts.tests.values() for row in test.expects if row.outcome == NOT_THERE
     ]
     return [(name, ABSENT(why=saw)) for name, saw in dict.fromkeys([*checks, *waits])]
 
 
-def _approval(said: Any) -> RecordedApproval | None:
+def _approval(said: RecordedApproval | None) -> RecordedApproval | None:
     """Return the approval in the opening line; None if it is incomplete."""
-    values = [text(mapping(said).get(key)) for key in ("approved_by", "key", "plan_digest")]
-    return RecordedApproval(*values) if all(values) else None
+    return said if said and said.approved_by and said.key and said.plan_digest else None
 
 
-def _campaign(said: Any) -> dict[str, Any] | None:
+def _campaign(draw: Draw | None) -> dict[str, Any] | None:
     """Return the seed and steps in the opening line; None if nothing was drawn."""
-    seed, scenarios = integer(mapping(said).get("seed")), integer(mapping(said).get("scenarios"))
-    if seed is None or scenarios is None:
+    if draw is None or draw.seed is None or draw.scenarios is None:
         return None
-    steps = [{"step": integer(row.get("step")), "id": text(row.get("id"))} for row in dicts(mapping(said).get("steps"))]
-    return {"seed": seed, "scenarios": scenarios, "steps": [row for row in steps if row["step"] is not None]}
+    return replace(draw, steps=[row for row in draw.steps if row.step is not None]).to_json()
 
 
-def _left(data: dict[str, Any] | None) -> Left:
-    if data is None or not isinstance(data.get("differences"), list):
+def _left(left: SnapshotLine | None) -> Left:
+    if left is None or left.differences is None:
         return Left(compared=False)
-    return Left(True, tuple(strings(data["differences"])), tuple(strings(data.get("surroundings"))))
+    return Left(True, tuple(left.differences), tuple(left.surroundings or ()))
 
 
-def _spelled(worst: str, *, partial: bool, opened: dict[str, Any]) -> str:
+def _spelled(worst: str, *, partial: bool, opened: RunOpen) -> str:
     if worst != "accepted":
         return worst
     words = (
         ["partial"] * partial
-        + ["covering"] * (opened.get("scope") == "covering" and not partial)
-        + ["simulated"] * (opened.get("simulated") is not False)
+        + ["covering"] * (opened.scope == "covering" and not partial)
+        + ["simulated"] * opened.simulated
     )
-    words += ["without Proxmox"] * (opened.get("proxmox") is False)
+    words += ["without Proxmox"] * (not opened.proxmox)
     return f"accepted ({', '.join(words)})" if words else "accepted"
 
 
@@ -263,8 +244,8 @@ def _overall(facts: Facts, tests: Sequence[TestVerdict]) -> list[Finding]:
     findings = [NOT_OPENED()] if facts.open is None else []
     if facts.close is None:
         findings.append(CUT_OFF())
-    elif (how := text(facts.close.data.get("exit_reason"))) != "finished":
-        findings.append(UNFINISHED(why=text(facts.close.data.get("why")) or how or "the reason is unknown"))
+    elif (how := facts.close.exit_reason) != "finished":
+        findings.append(UNFINISHED(why=facts.close.why or how or "the reason is unknown"))
     if not any(test.id != GATE and test.verdict not in UNCOUNTED for test in tests):
         findings.append(EMPTY())
     return findings + [one for fault in facts.faults if fault.test is None for one in fault_findings.of_heal(fault)]
@@ -275,7 +256,7 @@ def _gate(facts: Facts, levels: Levels) -> TestVerdict | None:
     title, checks = "The site is healthy before anything is broken", facts.gates
     if not checks:
         return TestVerdict.of(GATE, title, [UNCHECKED()]) if facts.faults else None
-    asked = [check for check in checks if check.get("answer") != NOT_THERE] or checks
+    asked = [check for check in checks if check.answer != NOT_THERE] or checks
     rest = f"; {len(checks) - len(asked)} are about parts that it does not have" if len(asked) < len(checks) else ""
     findings = levels.of(finding for check in asked for finding in recorded.of_check(check))
     gate = TestVerdict.of(GATE, title, findings, f"all {len(asked)} readiness checks found the site ready{rest}")
@@ -288,18 +269,17 @@ def _gate(facts: Facts, levels: Levels) -> TestVerdict | None:
 
 def _tests(facts: Facts, gate: TestVerdict | None, levels: Levels) -> list[TestVerdict]:
     """Return the verdicts on the gate, on tests that ran or didn't, and on those that are out of scope or waived."""
-    opened = {} if facts.open is None else facts.open.data
-    version = integer(opened.get("rules")) or UNNUMBERED
+    opened = facts.opened
+    version = opened.rules or UNNUMBERED
     result = [
         *([gate] if gate else []),
         *(judged(test, version, levels) for test in facts.tests.values()),
         *_end(facts, levels),
     ]
     known = set(facts.tests)
-    closed = {} if facts.close is None else facts.close.data
     not_run = NOT_RUN(why=_why_not_run(facts, gate))
-    selected = [(text(row.get("id")), text(row.get("title"))) for row in dicts(opened.get("selected"))]
-    for name, title in [*selected, *((name, "") for name in strings(closed.get("not_run")))]:
+    selected = [(row.id, row.title) for row in opened.selected]
+    for name, title in [*selected, *((name, "") for name in (facts.close.not_run if facts.close else ()))]:
         if name and name not in known:
             known.add(name)
             result.append(TestVerdict.of(name, title, [not_run]))
@@ -313,10 +293,11 @@ def _tests(facts: Facts, gate: TestVerdict | None, levels: Levels) -> list[TestV
 
 def _end(facts: Facts, levels: Levels) -> list[TestVerdict]:
     """Return the verdict on the readiness checks at the end of the run, unless they all passed."""
-    ready = mapping(mapping(facts.left).get("ready"))
-    if not ready or ready.get("answer") == "yes":
+    ready = facts.left.ready if facts.left else None
+    if ready is None or ready.answer == "yes":
         return []
-    findings = levels.of(recorded.of_check({"id": "ready", "title": _AS_READY, **ready}))
+    check = GateCheck("ready", _AS_READY, ready.answer, ready.saw, findings=ready.findings)
+    findings = levels.of(recorded.of_check(check))
     return [TestVerdict.of(END, _AS_READY, findings, f"with a warning: {in_words(findings)}")]
 
 
@@ -325,7 +306,7 @@ def _why_not_run(facts: Facts, gate: TestVerdict | None) -> str:
         return f"the gate refused it, because {gate.reason}"
     if facts.close is None:
         return "the run was cut off before it"
-    how = text(facts.close.data.get("exit_reason"))
+    how = facts.close.exit_reason
     return (
         f"the run was {how}" if how == "interrupted" else f"the run ended before it ({how or 'the reason is unknown'})"
     )

@@ -7,13 +7,14 @@ from typing import Final
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.incident import begin_of, effect_of
 from pytest_pveha.judge.measured import seconds_up
-from pytest_pveha.judge.records import SECOND, StreakRecord, TestFacts
+from pytest_pveha.judge.records import SECOND, TestFacts
+from pytest_pveha.record.kinds import Samples
 
 BLIND: Final = 25 * SECOND
 """What a living node did in a longer time (ns) without an answer was not seen."""
 
 
-def inside(test: TestFacts, node: str) -> list[StreakRecord]:
+def inside(test: TestFacts, node: str) -> list[Samples]:
     """Return the answers that the node itself gave over SSH, or failed to give."""
     return [streak for streaks in test.probes(f"node:{node}:inside").values() for streak in streaks]
 

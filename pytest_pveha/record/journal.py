@@ -19,16 +19,17 @@ import logging
 import os
 import re
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Final, NoReturn
+from typing import Any, Final, NoReturn, TypeVar
 
 from pytest_pveha.clock import Clock
 from pytest_pveha.errors import EvidenceError, SiteBusy, Unrecorded
-from pytest_pveha.record.kinds import CONTROL, FIELDS
+from pytest_pveha.record.kinds import KINDS, LineData, Note, RunOpen
+from pytest_pveha.record.kinds import Write as Write
 from pytest_pveha.record.rules import RULES
 
 log = logging.getLogger(__name__)
@@ -37,8 +38,7 @@ SCHEMA: Final = 1
 FIRST: Final = "0" * 64
 """``prev`` of the first line."""
 
-Write = Callable[[str, dict[str, Any]], object]
-"""Writes one line: its kind and its data."""
+D = TypeVar("D", bound=LineData)
 
 _KEYS: Final = frozenset({"data", "kind", "mono", "prev", "schema", "seq", "sum", "test", "utc"})
 _HEX: Final = re.compile(r"[0-9a-f]{64}\Z", re.ASCII)
@@ -83,6 +83,11 @@ class Line:
         }
         encoded = canonical_json(plain)
         return _with_sum(encoded, digest(encoded))
+
+
+def of_kind(lines: Iterable[Line], model: type[D]) -> Iterator[tuple[Line, D]]:
+    """Yield the lines of the model's kind, each with what can be read of its data."""
+    return ((line, model.from_json(line.data)) for line in lines if line.kind == model.KIND)
 
 
 def canonical_json(value: object) -> bytes:
@@ -184,7 +189,7 @@ class Journal:
             notes.append(f"the last line was incomplete ({len(torn)} bytes) and was moved to {kept}")
         notes += self._carry_on_time()
         for text in notes:
-            self.write("note", {"text": text})
+            Note(text).write_to(self.write)
 
     def _carry_on_time(self) -> list[str]:
         # A reboot of this machine restarts its monotonic clock. The journal's clock continues by the difference in UTC.
@@ -215,7 +220,7 @@ class Journal:
 
     def write(self, kind: str, data: Mapping[str, Any], test: str | None = None) -> Line:
         """Append a line and return it. If its kind is a control kind, it has reached the disk."""
-        if kind not in FIELDS:
+        if kind not in KINDS:
             raise EvidenceError(f"{self.path}: {kind!r} is not a kind of journal line")
         with self._lock:
             if self._descriptor is None:
@@ -232,7 +237,7 @@ class Journal:
                 data=self._plain(kind, data),
             )
             encoded = line.encode()
-            self._append(encoded + b"\n", sync=kind in CONTROL)
+            self._append(encoded + b"\n", sync=KINDS[kind].CONTROL)
             self._last = line
             self._prev = digest(encoded)
             return line
@@ -240,7 +245,7 @@ class Journal:
     def _plain(self, kind: str, data: Mapping[str, Any]) -> dict[str, Any]:
         # Through JSON and back, so that the caller can't change the line later, and tuples become lists.
         marked = dict(data) if self.by is None else {**data, "by": self.by}
-        if kind == "run.open":
+        if kind == RunOpen.KIND:
             marked["rules"] = RULES
         try:
             plain = json.loads(canonical_json(marked))
@@ -384,7 +389,7 @@ def _wrong_type(value: dict[str, Any]) -> str | None:
         return "prev"
     if not (isinstance(value["utc"], str) and _is_utc(value["utc"])):
         return "utc"
-    if value["kind"] not in FIELDS if isinstance(value["kind"], str) else True:
+    if value["kind"] not in KINDS if isinstance(value["kind"], str) else True:
         return "kind"
     if not (value["test"] is None or isinstance(value["test"], str)):
         return "test"

@@ -1,76 +1,829 @@
-"""The kinds of journal line and the fields that each must carry, for the writer, the judge, the tests and the docs.
+"""One model for each kind of journal line, shared by the writers and the readers. Meanings: docs/reference/journal.md.
 
 Times named ``low``, ``high``, ``before``, ``after``, ``first``, ``last``, ``first_end`` and ``last_end`` are monotonic
 nanoseconds of the journal's own clock.
+
+A new field of a released kind must be ``Later`` or ``Omitted``: journals of that release lack it, and must still be
+judged. A field's default is what a reader gets from a damaged line, so it must never be the better news.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any, Final
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import field
+from typing import Any, ClassVar, Final, NamedTuple, Self
 
-FIELDS: Final[Mapping[str, frozenset[str]]] = {
-    "run.open": frozenset({
-        "run", "site", "simulated", "cluster", "pveha", "pve", "inventory_sha256", "scope", "partial", "selected",
-        "not_selected", "not_applicable", "waived", "objectives",
-    }),
-    "snapshot": frozenset({"as", "site"}),
-    "history": frozenset({"earlier", "wanted"}),
-    "gate": frozenset({"checks"}),
-    "test.open": frozenset({"id", "title", "roles", "expected_seconds"}),
-    "event": frozenset({"event"}),
-    "played": frozenset(),
-    "watch": frozenset({"probe", "subject", "what", "period_ms"}),
-    "samples": frozenset({
-        "probe", "subject", "answer", "saw", "first", "last", "first_end", "last_end", "count", "worst_gap",
-        "worst_late",
-    }),
-    "took": frozenset({"probe", "subject", "since", "until", "took"}),
-    "ledger": frozenset({"guest", "event", "asked", "answered"}),
-    "seen": frozenset({"what", "old", "new", "low", "high", "source"}),
-    "scene": frozenset({"nodes", "guests"}),
-    "tasks": frozenset({"tasks"}),
-    "fault.plan": frozenset({"fault", "type", "params", "undo"}),
-    "fault.arm": frozenset({"fault", "nodes", "seconds", "outlives_reboot"}),
-    "fault.inject": frozenset({"fault", "before", "after"}),
-    "fault.effect": frozenset({"fault", "answer", "saw", "low", "high"}),
-    "fault.heal": frozenset({"fault"}),
-    "fault.healed": frozenset({"fault", "answer", "saw"}),
-    "fault.fired": frozenset({"fault", "nodes", "low", "high"}),
-    "fault.close": frozenset({"fault", "outcome"}),
-    "expect": frozenset({"condition", "within", "outcome", "saw", "low", "high"}),
-    "path": frozenset({
-        "peer", "bmc", "answer", "saw", "before", "after", "least", "own", "own_saw", "may", "may_saw",
-    }),
-    "echo": frozenset({
-        "source", "target", "address", "rooms", "sent", "times", "before", "after", "ring_average", "ring_longest",
-        "saw",
-    }),
-    "backup": frozenset({"guest", "volume", "taken", "least", "most"}),
-    "claim": frozenset({"measure", "subject", "params", "op", "objective", "unit"}),
-    "audit": frozenset({"audit", "answer", "saw"}),
-    "test.close": frozenset({"outcome", "error", "reason"}),
-    "run.close": frozenset({"exit_reason", "not_run"}),
-    "ask": frozenset({"step", "text", "who", "within"}),
-    "answer": frozenset({"step", "answer", "user", "way", "low", "high"}),
-    "note": frozenset({"text"}),
-}  # fmt: skip
-"""Every kind, with the fields that its data must carry. Data may carry more.
+from pytest_pveha.record.shape import Later, Omitted, Shape, Word, model
+from pytest_pveha.terms.finding import Finding
 
-Never add a field to a released kind: journals of that release lack it, and must still be judged.
-"""
+Write = Callable[[str, dict[str, Any]], object]
+"""Writes one line: its kind and its data."""
 
-CONTROL: Final = frozenset({
-    "fault.plan", "fault.arm", "fault.inject", "fault.effect", "fault.heal", "fault.healed", "fault.fired",
-    "fault.close", "run.open", "run.close",
-})  # fmt: skip
-"""Kinds that the writer syncs to the disk before it goes on."""
+NEVER: Final = 1 << 62
+"""The end (mono ns) of what nobody saw ending."""
+MOST: Final = 1 << 40
+"""A greater count can't be ours."""
+
+KINDS: Final[dict[str, type[LineData]]] = {}
+"""Each kind's name, with its model."""
+
+_ANSWERS: Final = ("yes", "no", "cant_tell")
 
 
-def missing(kind: str, data: Mapping[str, Any]) -> list[str]:
-    """Return the sorted names of the fields that a line of this kind lacks.
+class LineData(Shape):
+    """The data of a line."""
 
-    The writer accepts such a line, since a run that has broken something must reach its heal. The judge treats what is
-    missing as not observed.
-    """
-    return sorted(FIELDS.get(kind, frozenset()) - data.keys())
+    __slots__ = ()
+
+    KIND: ClassVar[str]
+    CONTROL: ClassVar[bool] = False
+    """Whether the writer syncs the line to the disk before it goes on."""
+
+    def __init_subclass__(cls) -> None:
+        if "KIND" in vars(cls):
+            KINDS[cls.KIND] = cls
+
+    def write_to(self, write: Write) -> None:
+        """Write the line."""
+        write(self.KIND, self.to_json())
+
+    @property
+    def is_sound(self) -> bool:
+        """Whether its values are possible together."""
+        return True
+
+    @classmethod
+    def missing(cls, data: Mapping[str, Any]) -> list[str]:
+        """Return the sorted names of the required fields that the data lacks.
+
+        The writer accepts such a line, since a run that has broken something must reach its heal. The judge treats
+        what is missing as not observed.
+        """
+        return sorted(cls.required() - data.keys())
+
+
+# --- the run ----------------------------------------------------------------------------------------------------------
+
+
+@model
+class ListedTest(Shape):
+    """A test in a list of the opening line; with the reason if it is left out."""
+
+    id: str = ""
+    title: str = ""
+    reason: Omitted[str | None] = None
+    finding: Omitted[Finding | None] = None
+
+
+@model
+class RecordedApproval(Shape):
+    """The second signature that armed the run, as checked at its beginning."""
+
+    approved_by: str = ""
+    key: str = ""
+    """The key's fingerprint."""
+    plan_digest: str = ""
+
+
+@model
+class DrawnStep(Shape):
+    """A test that a campaign drew."""
+
+    step: int | None = None
+    id: str = ""
+
+
+@model
+class Draw(Shape):
+    """The tests that a campaign drew at random."""
+
+    seed: int | None = None
+    scenarios: int | None = None
+    steps: Sequence[DrawnStep] = ()
+
+
+@model
+class RunOpen(LineData):
+    """The first line: the site, and what the run is to do."""
+
+    KIND = "run.open"
+    CONTROL = True
+
+    run: str = ""
+    site: str = ""
+    simulated: bool = True
+    proxmox: Later[bool] = True
+    cluster: str = ""
+    pveha: str = ""
+    pve: Mapping[str, str] = field(default_factory=dict)
+    software: Omitted[Mapping[str, Any] | None] = None
+    inventory_sha256: str = ""
+    scope: str = ""
+    partial: bool = True
+    selected: Sequence[ListedTest] = ()
+    not_selected: Sequence[ListedTest] = ()
+    not_applicable: Sequence[ListedTest] = ()
+    waived: Sequence[ListedTest] = ()
+    unprovable: Omitted[Sequence[ListedTest] | None] = None
+    not_asked: Later[Sequence[ListedTest]] = ()
+    objectives: Mapping[str, Any] = field(default_factory=dict)
+    levels: Omitted[Sequence[Any] | None] = None
+    approval: Later[RecordedApproval | None] = None
+    campaign: Later[Draw | None] = None
+    rules: Omitted[int | None] = None
+    """The version of the rules for judging, which the journal adds itself."""
+
+
+@model
+class Readiness(Shape):
+    """Whether the readiness checks pass again at the end of the run."""
+
+    answer: str = ""
+    saw: str = ""
+    findings: Omitted[Sequence[Finding]] = ()
+
+
+@model
+class SnapshotLine(LineData):
+    """The site as the run found it, or as it left it."""
+
+    KIND = "snapshot"
+
+    as_: str = ""
+    site: Mapping[str, Any] = field(default_factory=dict)
+    differences: Omitted[Sequence[str] | None] = None
+    surroundings: Omitted[Sequence[str] | None] = None
+    ready: Omitted[Readiness | None] = None
+
+
+@model
+class EarlierProof(Shape):
+    """When and where a cell of the coverage map was proven."""
+
+    fault: str = ""
+    role: str = ""
+    subject: str = ""
+    at: str = ""
+    run: str = ""
+    test: Omitted[str | None] = None
+
+
+@model
+class UncountedRun(Shape):
+    """An earlier run that doesn't count."""
+
+    run: str = ""
+    reason: str = ""
+
+
+@model
+class EarlierRuns(Shape):
+    """What earlier runs proved."""
+
+    runs: Sequence[Mapping[str, Any]] = ()
+    proofs: Sequence[EarlierProof] = ()
+    uncounted: Sequence[UncountedRun] = ()
+
+
+@model
+class Provable(Shape):
+    """A fault that can be proven of these subjects, and of all the site's nodes or guests if ``of`` says so."""
+
+    fault: str = ""
+    role: str = ""
+    of: str = ""
+    subjects: Sequence[str] = ()
+
+
+@model
+class HistoryLine(LineData):
+    """What earlier runs proved, and what can be proven."""
+
+    KIND = "history"
+
+    earlier: EarlierRuns = field(default_factory=EarlierRuns)
+    wanted: Sequence[Provable] = ()
+
+
+@model
+class GateCheck(Shape):
+    """A readiness check with its answer."""
+
+    id: str = ""
+    title: str = ""
+    answer: str = ""
+    saw: str = ""
+    advice: str = ""
+    short: Omitted[str] = ""
+    findings: Omitted[Sequence[Finding]] = ()
+
+
+@model
+class GateLine(LineData):
+    """The readiness checks before the first fault."""
+
+    KIND = "gate"
+
+    checks: Sequence[GateCheck] = ()
+
+
+@model
+class RunClose(LineData):
+    """How the run ended."""
+
+    KIND = "run.close"
+    CONTROL = True
+
+    exit_reason: str = ""
+    not_run: Sequence[str] = ()
+    waited: Later[int | None] = None
+    watched: Later[int | None] = None
+    why: Omitted[str] = ""
+
+
+@model
+class Note(LineData):
+    """A remark for people."""
+
+    KIND = "note"
+
+    text: str = ""
+    requested: Omitted[Sequence[str] | None] = None
+    """HA services that were asked to start, stop or disable."""
+    repaired: Omitted[bool] = False
+    postponed: Omitted[bool] = False
+
+
+# --- tests ------------------------------------------------------------------------------------------------------------
+
+
+@model
+class TestOpen(LineData):
+    """A test or an event begins. It is written again when the roles are known."""
+
+    __test__ = False
+    KIND = "test.open"
+
+    id: str = ""
+    title: str = ""
+    roles: Mapping[str, str] = field(default_factory=dict)
+    expected_seconds: float | None = None
+    event: Omitted[bool] = False
+
+
+@model
+class EventLine(LineData):
+    """The test judges that event."""
+
+    KIND = "event"
+
+    event: str = ""
+
+    @property
+    def is_sound(self) -> bool:
+        return bool(self.event)
+
+
+@model
+class Played(LineData):
+    """The event's script has ended."""
+
+    KIND = "played"
+
+
+@model
+class ExpectLine(LineData):
+    """An expected condition and its outcome. It came true between ``low`` and ``high``."""
+
+    KIND = "expect"
+
+    condition: str = ""
+    within: float | None = None
+    outcome: str = ""
+    saw: str = ""
+    low: int | None = None
+    high: int | None = None
+    topic: Omitted[str] = ""
+    code: Omitted[str] = ""
+    findings: Omitted[Sequence[Finding]] = ()
+
+    @classmethod
+    def not_there(cls, condition: str, saw: str) -> Self:
+        """Return the line about something that the site doesn't have or doesn't report. It decides nothing."""
+        return cls(condition, 0.0, "not_there", saw)
+
+    @property
+    def is_sound(self) -> bool:
+        return self.outcome in ("met", "not_met", "cant_tell", "not_there")
+
+
+@model
+class ClaimLine(LineData):
+    """A measure, with the objective that it must meet."""
+
+    KIND = "claim"
+
+    measure: str = ""
+    subject: str = ""
+    params: Mapping[str, Any] = field(default_factory=dict)
+    op: str = ""
+    objective: float | None = None
+    unit: str = ""
+    package: Omitted[str] = ""
+    module: Omitted[str] = ""
+
+
+@model
+class AuditLine(LineData):
+    """The answer of an audit, or of a check that a test asked."""
+
+    KIND = "audit"
+
+    audit: str = ""
+    answer: str = ""
+    saw: str = ""
+    findings: Omitted[Sequence[Finding]] = ()
+
+    @property
+    def is_sound(self) -> bool:
+        return self.answer in _ANSWERS
+
+
+@model
+class AskLine(LineData):
+    """A person is asked to do a step."""
+
+    KIND = "ask"
+
+    step: str = ""
+    text: str = ""
+    who: str = ""
+    within: float | None = None
+
+    @property
+    def is_sound(self) -> bool:
+        return bool(self.step)
+
+
+@model
+class AnswerLine(LineData):
+    """A person answered between two moments."""
+
+    KIND = "answer"
+
+    step: str = ""
+    answer: str = ""
+    user: str = ""
+    way: str = ""
+    low: int = 0
+    high: int = 0
+
+    @property
+    def is_sound(self) -> bool:
+        return bool(self.step and self.answer) and self.low <= self.high
+
+
+@model
+class TestClose(LineData):
+    """How a test or an event ended."""
+
+    __test__ = False
+    KIND = "test.close"
+
+    outcome: str = ""
+    error: str | None = None
+    """The name of the error's class."""
+    reason: str = ""
+    findings: Omitted[Sequence[Finding]] = ()
+
+
+# --- faults -----------------------------------------------------------------------------------------------------------
+
+
+@model
+class FaultLine(LineData):
+    """A line about the fault with this id."""
+
+    CONTROL = True
+
+    fault: str = ""
+
+
+@model
+class AboutFault(Shape):
+    """What the judge needs to know about a fault; ``judge.records.FaultRecord`` explains the fields."""
+
+    proves: str = ""
+    of: Sequence[str] = ()
+    down: Omitted[Sequence[str] | None] = None
+    hung: Sequence[str] = ()
+    bites_when_seen: bool = False
+    ends_feeding: bool = False
+    restores: str | None = None
+
+
+@model
+class FaultPlan(FaultLine):
+    """A fault is about to be injected. The line suffices to heal it."""
+
+    KIND = "fault.plan"
+
+    type: str = ""
+    params: Mapping[str, Any] = field(default_factory=dict)
+    undo: Mapping[str, Any] = field(default_factory=dict)
+    trial: Later[bool] = False
+    unattended: Later[bool] = False
+    package: Omitted[str] = ""
+    about: Omitted[AboutFault | None] = None
+
+
+@model
+class FaultArm(FaultLine):
+    """These nodes undo the fault themselves after so many seconds."""
+
+    KIND = "fault.arm"
+
+    nodes: Sequence[str] = ()
+    seconds: float | None = None
+    outlives_reboot: bool = False
+
+
+@model
+class FaultInject(FaultLine):
+    """The fault was injected between these moments."""
+
+    KIND = "fault.inject"
+
+    before: int | None = None
+    after: int | None = None
+
+
+@model
+class FaultEffect(FaultLine):
+    """Whether the fault took effect, and between which moments."""
+
+    KIND = "fault.effect"
+
+    answer: str = ""
+    saw: str = ""
+    low: int | None = None
+    high: int | None = None
+
+
+@model
+class FaultHeal(FaultLine):
+    """The fault's undo begins."""
+
+    KIND = "fault.heal"
+
+
+@model
+class FaultHealed(FaultLine):
+    """Whether the undo was observed."""
+
+    KIND = "fault.healed"
+
+    answer: str = ""
+    saw: str = ""
+
+
+@model
+class FaultFired(FaultLine):
+    """Nodes undid the fault by themselves between these moments; None if a moment is unknown."""
+
+    KIND = "fault.fired"
+
+    nodes: Sequence[str] = ()
+    low: int | None = None
+    high: int | None = None
+
+
+@model
+class FaultClose(FaultLine):
+    """The fault is healed, not_healed or not_injected."""
+
+    KIND = "fault.close"
+
+    outcome: str = ""
+
+
+# --- observations -----------------------------------------------------------------------------------------------------
+
+
+@model
+class WatchLine(LineData):
+    """A probe begins."""
+
+    KIND = "watch"
+
+    probe: str = ""
+    subject: str = ""
+    what: str = ""
+    period_ms: int = 0
+    patience_ms: Omitted[int | None] = None
+    """How long it waits for an answer, if it sends its next questions meanwhile."""
+
+    @property
+    def is_sound(self) -> bool:
+        return bool(self.probe and self.subject)
+
+
+@model
+class Samples(LineData):
+    """Equal answers of one probe in a row. Each was true at some moment between its question and its end."""
+
+    KIND = "samples"
+
+    probe: str = ""
+    subject: str = ""
+    answer: str = ""
+    saw: str = ""
+    first: int = 0
+    last: int = 0
+    first_end: int = 0
+    last_end: int = 0
+    count: int = 0
+    worst_gap: int = 0
+    first_out: Omitted[int | None] = None
+    """By when the first question had left, if nobody answered it."""
+    worst_late: int = 0
+
+    @property
+    def is_sound(self) -> bool:
+        return (
+            bool(self.probe and self.subject)
+            and self.answer in ("good", "bad", "unknown")
+            and self.first <= self.last <= self.last_end
+            and self.first <= self.first_end <= self.last_end
+            and self.count >= 1
+            and (self.first_out is None or self.first <= self.first_out <= self.first_end)
+        )
+
+
+@model
+class Took(LineData):
+    """How long the good answers of one probe took between two moments."""
+
+    KIND = "took"
+
+    probe: str = ""
+    subject: str = ""
+    since: int = 0
+    until: int = 0
+    took: Sequence[tuple[int, int]] = ()
+    """Each step of length (see ``record.latency``), with its number of answers."""
+
+    @property
+    def is_sound(self) -> bool:
+        counted = {steps for steps, count in self.took if 0 <= steps < MOST and 0 < count < MOST}
+        return bool(self.probe) and self.since <= self.until and len(counted) == len(self.took)
+
+
+@model
+class Seen(LineData):
+    """A value changed from ``old`` to ``new`` between two moments. ``old`` is None at the first look."""
+
+    KIND = "seen"
+
+    what: str = ""
+    old: Word | None = None
+    new: Word = ""
+    low: int = 0
+    high: int = 0
+    source: str = ""
+
+    @property
+    def is_sound(self) -> bool:
+        return bool(self.what) and self.low <= self.high
+
+
+@model
+class LedgerLine(LineData):
+    """A question to a canary about its writes. Each ``event`` has a model that adds the answer."""
+
+    KIND = "ledger"
+
+    guest: str = ""
+    event: str = ""
+    asked: int = 0
+    answered: int = 0
+
+    @classmethod
+    def model_for(cls, data: Mapping[str, Any]) -> type[Shape]:
+        event = data.get("event")
+        return _LEDGER_EVENTS.get(event, cls) if isinstance(event, str) else cls
+
+    @property
+    def is_sound(self) -> bool:
+        return bool(self.guest and self.event) and self.asked <= self.answered
+
+
+@model
+class LedgerSilent(LedgerLine):
+    """Nobody answered."""
+
+    saw: str = ""
+
+
+@model
+class LedgerAnswer(LedgerLine):
+    """This start of the canary's program answered. Its times, such as ``uptime``, are ns since the guest booted."""
+
+    incarnation: str = ""
+    uptime: int | None = None
+
+
+@model
+class LedgerStart(LedgerAnswer):
+    """The program was started."""
+
+    saw: str = ""
+
+
+@model
+class LedgerRead(LedgerAnswer):
+    """The new writes of the incarnation ``of``."""
+
+    of: str = ""
+    mine: bool = False
+    """Whether that incarnation answered itself."""
+    first: int | None = None
+    last: int | None = None
+    acknowledged: int = 0
+    failed: int = 0
+    broken: int = 0
+    head: str = ""
+    begun: int | None = None
+    first_ack: int | None = None
+    last_ack: int | None = None
+    gaps: Sequence[tuple[int, int]] = ()
+    """Hundredths of a second between two acknowledgements, and how often."""
+    took: Sequence[tuple[int, int]] = ()
+    """Hundredths of a second that a write took, and how often."""
+    long: Sequence[tuple[int, int]] = ()
+    """Begin and end of each gap of a second or more."""
+
+
+@model
+class LedgerCheck(LedgerAnswer):
+    """How many durable writes are still there: in the guest, or in its ``copy``."""
+
+    of: str = ""
+    durable: int = 0
+    last: int = 0
+    last_ack: int | None = None
+    lost: int = 0
+    first_lost: int | None = None
+    kept: int = 0
+    kept_of: str | None = None
+    kept_ack: int | None = None
+    copy: Omitted[str] = ""
+
+
+_LEDGER_EVENTS: Final[Mapping[str, type[LedgerLine]]] = {
+    "silent": LedgerSilent,
+    "start": LedgerStart,
+    "read": LedgerRead,
+    "check": LedgerCheck,
+    "copy": LedgerCheck,
+}
+
+
+@model
+class SceneGuest(Shape):
+    """A guest before the first fault, with its objectives in seconds."""
+
+    was: str = ""
+    """Its ``Placement``."""
+    ha: bool = False
+    rto: float | None = None
+    stall: float | None = None
+    """How long its writes may stall; None on a site without Ceph."""
+
+
+@model
+class SceneCanary(Shape):
+    """A canary's objectives in seconds."""
+
+    stall: float | None = None
+    rpo: float | None = None
+    ceph: Omitted[bool | None] = None
+    """Whether a disk of it may lie on Ceph."""
+
+
+@model
+class SceneLine(LineData):
+    """The site right before the test's first fault, for the rules of every test."""
+
+    KIND = "scene"
+
+    nodes: Sequence[str] = ()
+    guests: Mapping[str, SceneGuest] = field(default_factory=dict)
+    canaries: Later[Mapping[str, SceneCanary]] = field(default_factory=dict)
+    slowdown: Later[float | None] = None
+    settle: Later[float | None] = None
+    audits: Later[Sequence[str]] = ()
+
+    def guest(self, sid: str) -> SceneGuest:
+        """Return what is known about the guest, which may be nothing."""
+        return self.guests.get(sid) or SceneGuest()
+
+    def canary(self, sid: str) -> SceneCanary:
+        """Return the canary's objectives; another guest has none."""
+        return self.canaries.get(sid) or SceneCanary()
+
+
+class TaskRecord(NamedTuple):
+    """A task of the cluster, which ran between two moments (mono ns). One for several guests has no id."""
+
+    type: str
+    id: str
+    node: str = ""
+    begin: int = 0
+    end: int = NEVER
+
+
+@model
+class TasksLine(LineData):
+    """The cluster's tasks since the test began."""
+
+    KIND = "tasks"
+
+    tasks: Sequence[TaskRecord] = ()
+    took: Later[Sequence[tuple[str, str, float]]] = ()
+    """Type, id and seconds of each that has ended."""
+    failed: Later[Sequence[str]] = ()
+
+
+@model
+class PathLine(LineData):
+    """What a node's BMC answered to another node. Answers are yes, no or cant_tell."""
+
+    KIND = "path"
+
+    peer: str = ""
+    bmc: str = ""
+    answer: str = ""
+    saw: str = ""
+    before: int = 0
+    after: int = 0
+    least: float = 0.0
+    """The seconds that it took by the peer's clock."""
+    own: str = ""
+    """Whether the BMC belongs to the node that it is meant for."""
+    own_saw: str = ""
+    may: str = ""
+    """Whether our user may switch the node's power."""
+    may_saw: str = ""
+
+    @property
+    def seconds(self) -> tuple[float, float]:
+        """The least time by the peer's clock, and the greatest by ours."""
+        most = -((self.before - self.after) // 1000) / 1_000_000
+        return min(self.least, most), most
+
+    @property
+    def is_sound(self) -> bool:
+        known = all(answer in _ANSWERS for answer in (self.answer, self.own, self.may))
+        return bool(self.peer and self.bmc) and known and self.before <= self.after and self.least >= 0
+
+
+@model
+class Echo(LineData):
+    """Echoes from a node to an address of another machine, in the order of sending. ``times`` are in ms."""
+
+    KIND = "echo"
+
+    source: str = ""
+    target: str = ""
+    address: str = ""
+    rooms: Sequence[str | None] = ()
+    sent: int = 0
+    """The number of requests; 0 if the node couldn't be asked."""
+    times: Sequence[float] = ()
+    before: int | None = None
+    after: int | None = None
+    ring_average: float | None = None
+    """The average round trip that corosync measured, in ms."""
+    ring_longest: float | None = None
+    saw: str = ""
+
+    @property
+    def is_sound(self) -> bool:
+        possible = len(self.times) <= self.sent and all(time >= 0 for time in self.times)
+        return bool(self.source and self.target) and possible
+
+
+@model
+class BackupLine(LineData):
+    """A guest's newest backup, with the bounds of its age in seconds."""
+
+    KIND = "backup"
+
+    guest: str = ""
+    volume: str = ""
+    taken: int | None = None
+    least: float = 0.0
+    most: float = 0.0
+    size: Later[int | None] = None
+    verification: Later[str] = ""

@@ -14,14 +14,15 @@ from urllib.parse import quote
 
 from pytest_pveha.errors import EvidenceError, Unrecorded
 from pytest_pveha.record.journal import Line
+from pytest_pveha.record.kinds import FaultClose, FaultEffect, FaultHeal, FaultHealed, FaultInject, FaultLine, FaultPlan
 from pytest_pveha.record.private import private_directory
 
 _STATES: Final = {
-    "fault.inject": "injected",
-    "fault.effect": "effective",
-    "fault.heal": "healing",
-    "fault.healed": "healed",
-    "fault.close": "not_healed",
+    FaultInject.KIND: "injected",
+    FaultEffect.KIND: "effective",
+    FaultHeal.KIND: "healing",
+    FaultHealed.KIND: "healed",
+    FaultClose.KIND: "not_healed",
 }
 
 
@@ -47,30 +48,23 @@ def open_faults(lines: Iterable[Line]) -> list[OpenFault]:
     """Return the faults that are still open after these lines, in the order in which they were planned."""
     faults: dict[str, OpenFault] = {}
     for line in lines:
-        name = line.data.get("fault")
-        if not isinstance(name, str):
+        if line.kind != FaultPlan.KIND and line.kind not in _STATES:
             continue
-        if line.kind == "fault.plan":
+        name = FaultLine.from_json(line.data).fault
+        if not name:
+            continue
+        if line.kind == FaultPlan.KIND:
             faults.pop(name, None)
-            faults[name] = _planned(name, line)
-        elif line.kind == "fault.close" and line.data.get("outcome") in ("healed", "not_injected"):
+            faults[name] = _planned(FaultPlan.from_json(line.data), line.test)
+        elif line.kind == FaultClose.KIND and FaultClose.from_json(line.data).outcome in ("healed", "not_injected"):
             faults.pop(name, None)
-        elif name in faults and line.kind in _STATES:
+        elif name in faults:
             faults[name] = replace(faults[name], state=_STATES[line.kind])
     return list(faults.values())
 
 
-def _planned(name: str, line: Line) -> OpenFault:
-    params, undo = line.data.get("params"), line.data.get("undo")
-    return OpenFault(
-        fault=name,
-        type=str(line.data.get("type")),
-        params=params if isinstance(params, dict) else {},
-        undo=undo if isinstance(undo, dict) else {},
-        state="planned",
-        test=line.test,
-        package=str(line.data.get("package") or ""),
-    )
+def _planned(plan: FaultPlan, test: str | None) -> OpenFault:
+    return OpenFault(plan.fault, plan.type, dict(plan.params), dict(plan.undo), "planned", test, plan.package)
 
 
 class OpenRuns:

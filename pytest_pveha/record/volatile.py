@@ -9,7 +9,8 @@ import re
 from collections.abc import Iterable
 from typing import Any, Final
 
-from pytest_pveha.record.journal import Line, canonical_json
+from pytest_pveha.record.journal import Line, canonical_json, of_kind
+from pytest_pveha.record.kinds import RunOpen
 
 VOLATILE_KEYS: Final = frozenset({
     "address", "addresses", "argv", "cwd", "earlier", "endpoint", "endpoints", "environment", "fingerprint",
@@ -27,7 +28,7 @@ _RUN_ID: Final = re.compile(r"[0-9a-f]{8}")
 def canonical(lines: Iterable[Line]) -> bytes:
     """Return what the same seed must give again: the journal without chain, volatile keys, ports and the run's id."""
     lines = list(lines)
-    run = next((str(line.data.get("run")) for line in lines if line.kind == "run.open"), "")
+    run = next((opened.run for _, opened in of_kind(lines, RunOpen)), "")
     texts = re.compile(f"{VOLATILE_TEXT.pattern}|{run}" if _RUN_ID.fullmatch(run) else VOLATILE_TEXT.pattern)
     kept = (
         {

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from pytest_pveha.judge.records import FencePathRecord
+from pytest_pveha.record.kinds import PathLine
 from pytest_pveha.report import words
 from pytest_pveha.terms import durations
 
@@ -13,7 +13,7 @@ _WORST = ("no", "cant_tell", "yes")
 _LOOKS = {"no": ("✗", "rejected"), "cant_tell": ("?", "inconclusive"), "yes": ("✓", "accepted")}
 
 
-def matrix(paths: Sequence[FencePathRecord]) -> dict[str, Any] | None:
+def matrix(paths: Sequence[PathLine]) -> dict[str, Any] | None:
     """Return the table's rows and cells, with the problems in words; None if no path was asked."""
     if not paths:
         return None
@@ -34,7 +34,7 @@ def matrix(paths: Sequence[FencePathRecord]) -> dict[str, Any] | None:
     return {"bmcs": [words.clean(name) for name in names], "rows": rows, "troubles": troubles}
 
 
-def _cell(path: FencePathRecord | None) -> dict[str, str]:
+def _cell(path: PathLine | None) -> dict[str, str]:
     if path is None:
         sign, css = _LOOKS["cant_tell"]
         return {"sign": sign, "css": css, "text": "not asked"}
@@ -46,7 +46,7 @@ def _cell(path: FencePathRecord | None) -> dict[str, str]:
     return {"sign": sign, "css": css, "text": text}
 
 
-def _troubles(path: FencePathRecord) -> list[str]:
+def _troubles(path: PathLine) -> list[str]:
     if path.answer != "yes":
         return [path.saw]
     checks = ((path.own, path.own_saw), (path.may, path.may_saw))

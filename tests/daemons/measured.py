@@ -29,9 +29,9 @@ from typing import Any
 
 from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.judge.outages import Outage, outages
-from pytest_pveha.judge.records import StreakRecord
 from pytest_pveha.observe.watchers.sampler import FAST, PortTarget
 from pytest_pveha.observe.watchers.sampler_process import FIRST, SamplerProcess
+from pytest_pveha.record.kinds import Samples
 
 PORT = 4711
 SHORTEST, LONGEST = 0.2, 5.0
@@ -248,10 +248,9 @@ class Ours:
 
     def found(self) -> dict[int, list[Outage]]:
         """Each target's outages, by the judge's own rule."""
-        names: dict[int, list[StreakRecord]] = {int(row["subject"]): [] for row in self._rows}
+        names: dict[int, list[Samples]] = {int(row["subject"]): [] for row in self._rows}
         for row in self._rows:
-            values: dict[str, Any] = {name: row.get(name) for name in StreakRecord.__dataclass_fields__}
-            names[int(row["subject"])].append(StreakRecord(**values))
+            names[int(row["subject"])].append(Samples.from_json(row))
         return {target: outages(runs, 2 * SECOND) for target, runs in names.items()}
 
     def told(self, truth: Sequence[Away], outcome: Outcome) -> Told:

@@ -18,11 +18,12 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import load
 from pytest_pveha.judge.measures.resets import judge_reset_after_last_feed, which_watchdog
 from pytest_pveha.judge.outages import Outage, outages
-from pytest_pveha.judge.records import FaultRecord, Seen, StreakRecord, TestFacts
+from pytest_pveha.judge.records import FaultRecord, TestFacts
 from pytest_pveha.observe import life
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.sampler import PortTarget
 from pytest_pveha.observe.watchers.sampler_process import SamplerProcess
+from pytest_pveha.record.kinds import Samples, Seen
 
 pytestmark = [pytest.mark.daemons, needs("qemu-system-x86_64", "busybox", "cpio", "sshd", "ssh-keygen", "apt-get")]
 
@@ -82,10 +83,7 @@ class Watched:
     def found(self) -> list[Outage]:
         """The outages there were, by the judge's own rule; nothing is watched any more."""
         self._sampler.stop()
-        runs: list[dict[str, Any]] = [
-            {key: row.get(key) for key in StreakRecord.__dataclass_fields__} for row in self._rows
-        ]
-        return outages([StreakRecord(**run) for run in runs], 2 * SECOND)
+        return outages([Samples.from_json(row) for row in self._rows], 2 * SECOND)
 
 
 def test_a_process_that_is_killed(guests: Guests) -> None:

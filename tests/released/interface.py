@@ -62,13 +62,13 @@ def tables() -> Interface:
     from pytest_pveha.faults.catalogue import FAULTS
     from pytest_pveha.judge.verdict import exit_code
     from pytest_pveha.observe.news import HEADLINES
-    from pytest_pveha.record.kinds import FIELDS
+    from pytest_pveha.record.kinds import KINDS
     from pytest_pveha.terms.verdicts import UNCOUNTED, WORST_FIRST
 
     return {
         "faults": {kind.kind: kind.family for kind in FAULTS.values()},
         "headlines": sorted(HEADLINES),
-        "journal": {kind: sorted(fields) for kind, fields in FIELDS.items()},
+        "journal": {kind: sorted(model.required()) for kind, model in KINDS.items()},
         "verdicts": {**{word: exit_code(word) for word in WORST_FIRST}, **dict.fromkeys(UNCOUNTED)},
     }
 

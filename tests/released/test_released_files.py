@@ -14,7 +14,7 @@ from pytest_pveha.faults.catalogue import from_plan
 from pytest_pveha.faults.fault import params
 from pytest_pveha.inventory import load
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.record.kinds import FIELDS
+from pytest_pveha.record.kinds import KINDS
 from pytest_pveha.record.open_runs import open_faults
 
 
@@ -63,4 +63,4 @@ def test_every_fault_is_judged(release: Path) -> None:
 def test_no_line_needs_a_field_that_it_did_not_have(release: Path) -> None:
     """A test whose lines lack a field is inconclusive: what came later is never required of an old journal."""
     for kind, fields in of(release, "interface.json")["journal"].items():
-        assert sorted(FIELDS[kind]) == fields, kind
+        assert sorted(KINDS[kind].required()) == fields, kind

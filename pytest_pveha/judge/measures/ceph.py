@@ -11,9 +11,10 @@ from typing import Any, Final, Protocol
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.intervals import spells_among, spells_of
 from pytest_pveha.judge.measured import Measured, between, counted
-from pytest_pveha.judge.records import SECOND, Seen, StreakRecord, TestFacts, integer, strings
+from pytest_pveha.judge.records import SECOND, TestFacts, integer, strings
 from pytest_pveha.judge.registry import UNWATCHED, Definition, Measure
 from pytest_pveha.judge.watched import inside
+from pytest_pveha.record.kinds import Samples, Seen
 
 BLIND: Final = 45 * SECOND
 """What Ceph did in a longer time (ns) without an answer was not seen. Mons take 15 s to elect a leader, and a question
@@ -220,7 +221,7 @@ def _watched(test: TestFacts) -> tuple[int, int]:
     return begin, good[-1].last_end
 
 
-def _check_gaps(good: list[StreakRecord], begin: int, until: int) -> None:
+def _check_gaps(good: list[Samples], begin: int, until: int) -> None:
     last = begin
     for run in good:
         if run.last < begin:

@@ -14,8 +14,9 @@ from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.incident import begin_of, effect_of
 from pytest_pveha.judge.measured import Measured, at_least, between, seconds_down, seconds_up
 from pytest_pveha.judge.outages import LASTING, NOTICED, Outage, asked_by, hidden, outages, readdressed, timing_probes
-from pytest_pveha.judge.records import SECOND, StreakRecord, TestFacts, known, mapping, real
+from pytest_pveha.judge.records import SECOND, TestFacts, known
 from pytest_pveha.judge.registry import Definition, HasSid, Measure
+from pytest_pveha.record.kinds import Samples
 
 PAUSING: Final = ("qmsnapshot", "vzsnapshot", "vzdump")
 """Types of tasks that may pause a guest."""
@@ -100,7 +101,7 @@ def _fenced(test: TestFacts, subject: str, begin: int) -> int:
     return min(waits, default=0)
 
 
-def _probes(test: TestFacts, subject: str) -> dict[str, list[StreakRecord]]:
+def _probes(test: TestFacts, subject: str) -> dict[str, list[Samples]]:
     probes = timing_probes(test, subject)
     if not probes:
         raise Inconclusive(f"{subject} was not watched")
@@ -110,9 +111,7 @@ def _probes(test: TestFacts, subject: str) -> dict[str, list[StreakRecord]]:
     return probes
 
 
-def _probe_recovery(
-    test: TestFacts, probe: str, runs: Sequence[StreakRecord], effect: tuple[int, int, int]
-) -> Recovery:
+def _probe_recovery(test: TestFacts, probe: str, runs: Sequence[Samples], effect: tuple[int, int, int]) -> Recovery:
     begin, low, high = effect
     answers, limit = known(runs), test.limit(probe)
     _good_before(probe, answers, begin, limit)
@@ -134,7 +133,7 @@ def _probe_recovery(
     return Recovery(bad.last, start.first_end)
 
 
-def _good_before(probe: str, answers: Sequence[StreakRecord], begin: int, limit: int) -> None:
+def _good_before(probe: str, answers: Sequence[Samples], begin: int, limit: int) -> None:
     """Return if the probe gave good answers until the fault, else raise Inconclusive.
 
     After the fault nobody can ask an agent for some seconds: the API waits for the node until the cluster misses it.
@@ -149,16 +148,14 @@ def _good_before(probe: str, answers: Sequence[StreakRecord], begin: int, limit:
         raise Inconclusive(f"probe {probe} was not asked in the last {seconds_up(silent):.1f} s before the fault")
 
 
-def _lasting_stretch(
-    answers: Sequence[StreakRecord], first_bad: int, effect_high: int
-) -> tuple[StreakRecord, list[StreakRecord]]:
+def _lasting_stretch(answers: Sequence[Samples], first_bad: int, effect_high: int) -> tuple[Samples, list[Samples]]:
     """Return the last bad streak before the lasting recovery, and the good streaks of that; none if it never came.
 
     Good answers that began before the fault surely took effect, and didn't last to the end, don't count: they may be
     from before the fault.
     """
     bad = answers[first_bad]
-    stretch: list[StreakRecord] = []
+    stretch: list[Samples] = []
     for run in answers[first_bad + 1 :]:
         if run.answer == "good":
             stretch.append(run)
@@ -169,7 +166,7 @@ def _lasting_stretch(
     return bad, stretch
 
 
-def _surely_good(probe: str, stretch: Sequence[StreakRecord], limit: int) -> StreakRecord:
+def _surely_good(probe: str, stretch: Sequence[Samples], limit: int) -> Samples:
     """Return the first good streak that no gap follows for ten seconds, or until the answers end."""
     start = stretch[0]
     for left, right in pairwise(stretch):
@@ -254,7 +251,7 @@ def _by_people(test: TestFacts, sid: str, outage: Outage) -> bool:
     stays = test.tasks is not None and outage.end_high is None
     if stays and any(seen.low <= outage.start_high <= seen.high + STOPS for seen in stops):
         return True  # the audit `configuration` asks who changed its HA state
-    rto = real(mapping(mapping(test.scene.get("guests")).get(sid)).get("rto")) or 0
+    rto = test.scene.guest(sid).rto or 0
     in_time = outage.end_high is not None and outage.end_high - outage.start_low <= rto * SECOND
     for task in test.tasks or ():
         if task.id != sid.partition(":")[2] or outage.start_high < task.begin:
@@ -283,19 +280,19 @@ def downtime(guests: Iterable[HasSid]) -> Measure:
     return Measure(guests=tuple(guests))
 
 
-def _could_not_ask(runs: Sequence[StreakRecord], span: tuple[int, int]) -> bool:
+def _could_not_ask(runs: Sequence[Samples], span: tuple[int, int]) -> bool:
     """Return whether the span has no answer because nobody could ask, such as while the cluster's API hangs."""
     return any(run.answer == "unknown" and span[0] <= run.first <= span[1] for run in runs)
 
 
-def _from_last_answer(runs: Sequence[StreakRecord], outage: Outage) -> Outage:
+def _from_last_answer(runs: Sequence[Samples], outage: Outage) -> Outage:
     """Accept a gap before an agent's outage if the API failed meanwhile. The upper bound counts the whole gap."""
     if outage.start_low is not None and _could_not_ask(runs, (outage.start_low, outage.start_high)):
         return replace(outage, covered_start=True)
     return outage
 
 
-def _unseen(test: TestFacts, last: StreakRecord, limit: int) -> int:
+def _unseen(test: TestFacts, last: Samples, limit: int) -> int:
     """Return for how long (ns) the subject had no answer before the last claim; 0 if that is within the limit."""
     silent = 0 if test.claimed_until is None else test.claimed_until - last.last_end
     return silent if silent > limit else 0

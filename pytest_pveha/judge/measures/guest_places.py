@@ -13,8 +13,9 @@ from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.incident import effect_of
 from pytest_pveha.judge.measured import Measured, at_least, between, counted
 from pytest_pveha.judge.measures import durations
-from pytest_pveha.judge.records import FaultRecord, Seen, TestFacts, mapping, strings, text
+from pytest_pveha.judge.records import FaultRecord, TestFacts, mapping, strings, text
 from pytest_pveha.judge.registry import UNWATCHED, Definition, HasName, HasSid, Measure
+from pytest_pveha.record.kinds import Seen
 
 Params = Mapping[str, Any]
 

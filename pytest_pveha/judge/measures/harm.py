@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.measured import Measured, counted
-from pytest_pveha.judge.records import TestFacts, strings, text
+from pytest_pveha.judge.records import TestFacts, strings
 from pytest_pveha.judge.registry import Definition, HasName, Measure, names
 
 RESET_AUDITS: Final = ("boot_ids", "collateral_resets")
@@ -28,7 +28,7 @@ def judge_collateral_resets(test: TestFacts, subject: str, params: Mapping[str, 
         for kind, _, name in [seen.what.partition("/")]
         if kind == "boot_id" and name not in victims and seen.old not in (None, seen.new) and seen.high >= begin
     }
-    answers = {text(audit.get("answer")) for audit in test.audits if text(audit.get("audit")) in RESET_AUDITS}
+    answers = {audit.answer for audit in test.audits if audit.audit in RESET_AUDITS}
     if not reset and not answers:
         raise Inconclusive("nobody compared the other nodes' boot_ids with those they had before")
     if not reset and "no" in answers:
@@ -54,12 +54,12 @@ def judge_violations(test: TestFacts, subject: str, params: Mapping[str, Any]) -
     """Return how many audits found harm. Those that couldn't tell, or are missing, raise the upper bound."""
     del subject
     wanted = strings(params.get("audits"))
-    audits = [audit for audit in test.audits if not wanted or text(audit.get("audit")) in wanted]
-    names = {text(audit.get("audit")) for audit in audits}
+    audits = [audit for audit in test.audits if not wanted or audit.audit in wanted]
+    names = {audit.audit for audit in audits}
     if not audits:
         raise Inconclusive("no audit was made")
-    harm = sum(audit.get("answer") == "no" for audit in audits)
-    open_questions = sum(audit.get("answer") not in ("yes", "no") for audit in audits) + len(set(wanted) - names)
+    harm = sum(audit.answer == "no" for audit in audits)
+    open_questions = sum(audit.answer not in ("yes", "no") for audit in audits) + len(set(wanted) - names)
     return counted(harm, harm + open_questions)
 
 

@@ -7,8 +7,9 @@ from typing import Any
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.measured import Measured, counted
-from pytest_pveha.judge.records import FencePathRecord, TestFacts, strings
+from pytest_pveha.judge.records import TestFacts, strings
 from pytest_pveha.judge.registry import Definition, HasName, Measure
+from pytest_pveha.record.kinds import PathLine
 
 NAMED = 3
 """How many paths a reason names. The journal and the report have all."""
@@ -87,15 +88,15 @@ def wrong_machines(nodes: Iterable[HasName]) -> Measure:
     return Measure(params={"nodes": [node.name for node in nodes]})
 
 
-def _open(path: FencePathRecord) -> bool:
+def _open(path: PathLine) -> bool:
     return "cant_tell" in (path.answer, path.may)
 
 
 def _count(
     test: TestFacts,
     params: Mapping[str, Any],
-    answer: Callable[[FencePathRecord], str],
-    reason: Callable[[FencePathRecord], str],
+    answer: Callable[[PathLine], str],
+    reason: Callable[[PathLine], str],
 ) -> Measured:
     there, absent = _all(test, params)
     harm = [f"{_name(path)}: {reason(path)}" for path in there if answer(path) == "no"]
@@ -104,7 +105,7 @@ def _count(
     return Measured(count.value, count.low, count.high, count.unit, about=_why(harm or untold))
 
 
-def _all(test: TestFacts, params: Mapping[str, Any]) -> tuple[list[FencePathRecord], list[str]]:
+def _all(test: TestFacts, params: Mapping[str, Any]) -> tuple[list[PathLine], list[str]]:
     """Return the last answer on each path that was asked, and the paths that weren't."""
     nodes = strings(params.get("nodes"))
     if len(set(nodes)) < 2:
@@ -115,7 +116,7 @@ def _all(test: TestFacts, params: Mapping[str, Any]) -> tuple[list[FencePathReco
     return there, [f"{peer} → {bmc}: was not asked" for peer, bmc in wanted if (peer, bmc) not in asked]
 
 
-def _name(path: FencePathRecord) -> str:
+def _name(path: PathLine) -> str:
     return f"{path.peer} → {path.bmc}"
 
 

@@ -14,9 +14,10 @@ from pytest_pveha.judge.deaths import death_if_seen
 from pytest_pveha.judge.incident import cut_of
 from pytest_pveha.judge.intervals import Span, Spell, changes, shared, spells_of
 from pytest_pveha.judge.measured import Measured, between, counted
-from pytest_pveha.judge.records import FaultRecord, Seen, TestFacts, strings
+from pytest_pveha.judge.records import FaultRecord, TestFacts, strings
 from pytest_pveha.judge.registry import Definition, HasName, Measure, names
 from pytest_pveha.judge.watched import BLIND, answered_since, inside, watched_since
+from pytest_pveha.record.kinds import Seen
 
 
 def judge_both_quorate(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:

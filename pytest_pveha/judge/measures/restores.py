@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.measured import Measured, at_least, between, seconds_up
-from pytest_pveha.judge.records import SECOND, TestFacts, integer, real, strings, text
+from pytest_pveha.judge.records import SECOND, TestFacts, real, strings
 from pytest_pveha.judge.registry import Definition, HasName, HasSid, Measure
 
 MIB: Final = 1 << 20
@@ -29,14 +29,14 @@ def judge_restore_time(test: TestFacts, subject: str, params: Mapping[str, Any])
     reached = []
     measured: Measured | None = None
     for mark in marks:
-        row = next((expect for expect in reversed(test.expects) if text(expect.get("condition")) == mark), None)
+        row = next((expect for expect in reversed(test.expects) if expect.condition == mark), None)
         if row is None:
             raise Inconclusive(f"it was not looked whether {mark}")
-        low, high = integer(row.get("low")), integer(row.get("high"))
-        if row.get("outcome") == "not_met":
-            waited = real(row.get("within")) or 0.0
+        low, high = row.low, row.high
+        if row.outcome == "not_met":
+            waited = row.within or 0.0
             return at_least(round(waited * SECOND)) if measured is None else at_least(round(measured.low * SECOND))
-        if row.get("outcome") != "met" or low is None or high is None:
+        if row.outcome != "met" or low is None or high is None:
             raise Inconclusive(f"whether {mark} could not be told")
         measured = between(max(0, low - asked_high), max(0, high - asked_low))
         reached.append(f"{mark} after {seconds_up(max(0, high - asked_low)):.1f} s")
@@ -59,8 +59,8 @@ def restore_time(guest: HasSid, until: Iterable[HasName]) -> Measure:
 def _speed(params: Mapping[str, Any], reached: list[str], test: TestFacts, asked: int, first: str) -> list[str]:
     """Return how much the restore read in a second, as words; nothing if that is unknown."""
     size = real(params.get("size"))
-    row = next((expect for expect in reversed(test.expects) if text(expect.get("condition")) == first), None)
-    high = integer(row.get("high")) if row is not None else None
+    row = next((expect for expect in reversed(test.expects) if expect.condition == first), None)
+    high = row.high if row is not None else None
     if not size or not reached or high is None or high <= asked:
         return []
     return [f"{size / MIB / ((high - asked) / SECOND):.0f} MiB/s"]
@@ -73,14 +73,14 @@ def judge_backup_age(test: TestFacts, subject: str, params: Mapping[str, Any]) -
         Inconclusive: nobody looked.
     """
     del params
-    row = next((backup for backup in test.backups if text(backup.get("guest")) == subject), None)
+    row = next((backup for backup in test.backups if backup.guest == subject), None)
     if row is None:
         raise Inconclusive(f"no backup of {subject} was looked for")
-    low, high = real(row.get("least")), real(row.get("most"))
-    if low is None or high is None or low > high:
+    low, high = row.least, row.most
+    if low > high:
         raise Inconclusive(f"how old the backup of {subject} is was not told")
     low, high = max(0.0, low), max(0.0, high)
-    return Measured((low + high) / 2, low, high, "s", about=text(row.get("volume")))
+    return Measured((low + high) / 2, low, high, "s", about=row.volume)
 
 
 @Definition(

@@ -11,8 +11,9 @@ from typing import Any, Final
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.measured import Measured, number
-from pytest_pveha.judge.records import Echo, TestFacts, strings, text
+from pytest_pveha.judge.records import TestFacts, strings, text
 from pytest_pveha.judge.registry import Definition, Measure
+from pytest_pveha.record.kinds import Echo
 
 NAMED: Final = 3
 """How many ways a reason names. The journal has all."""

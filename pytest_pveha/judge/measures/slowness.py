@@ -13,8 +13,9 @@ from typing import Any, Final, Protocol
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.measured import Measured, number
-from pytest_pveha.judge.records import SECOND, TestFacts, Took
+from pytest_pveha.judge.records import SECOND, TestFacts
 from pytest_pveha.judge.registry import UNWATCHED, Definition, HasSid, Measure
+from pytest_pveha.record.kinds import Took
 from pytest_pveha.record.latency import span
 
 ENOUGH: Final = 30
@@ -55,7 +56,11 @@ def judge_answer_slowdown(test: TestFacts, subject: str, params: Mapping[str, An
     begin = fault.before
     healed = max((item.healed_at or begin for item in test.faults), default=begin)
     end = test.claimed_at
-    probes = [probe for probe in test.probes(subject) if test.watched.get(probe, ())[:2] == (subject, "tcp")]
+    probes = [
+        probe
+        for probe in test.probes(subject)
+        if (test.watch(probe).subject, test.watch(probe).what) == (subject, "tcp")
+    ]
     if not probes:
         raise Inconclusive(f"no probe of {subject} that tells how long its answers take was asked")
     ratios = []
@@ -92,7 +97,7 @@ def answer_slowdown(guests: Iterable[HasProbes]) -> Measure:
 def _middle(stretches: Iterable[Took], whose: str, enough: int) -> tuple[int, int, int]:
     spread: Counter[int] = Counter()
     for stretch in stretches:
-        spread.update(stretch.took)
+        spread.update(dict(stretch.took))
     if spread.total() < enough:
         raise Inconclusive(f"{spread.total()} answers of {whose}, {enough} are needed")
     return median_of(spread)

@@ -24,7 +24,9 @@ def judge_unconfirmed_steps(test: TestFacts, subject: str, params: Mapping[str, 
     steps = strings(params.get("steps"))
     if not steps:
         raise Inconclusive("the claim names no step")
-    done = [step for step in steps if step in test.asks and test.answers.get(step, ("",))[0] == "done"]
+    done = [
+        step for step in steps if step in test.asks and step in test.answers and test.answers[step].answer == "done"
+    ]
     durations = [f"{step} {between(*_taken(test, step))}" for step in done]
     missing = [step for step in steps if step not in done]
     count = counted(len(missing), len(missing))
@@ -45,5 +47,5 @@ def unconfirmed_steps(steps: Iterable[str]) -> Measure:
 
 def _taken(test: TestFacts, step: str) -> tuple[int, int]:
     """Return the least and the greatest time (ns) from the request for the step to its confirmation."""
-    asked, (_, low, high) = test.asks[step], test.answers[step]
-    return max(0, low - asked), max(0, high - asked)
+    asked, answer = test.asks[step], test.answers[step]
+    return max(0, answer.low - asked), max(0, answer.high - asked)

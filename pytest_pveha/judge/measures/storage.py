@@ -12,9 +12,10 @@ from typing import Any
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.incident import effect_of
 from pytest_pveha.judge.measured import Measured, between, counted
-from pytest_pveha.judge.records import SECOND, Seen, TestFacts, strings
+from pytest_pveha.judge.records import SECOND, TestFacts, strings
 from pytest_pveha.judge.registry import UNWATCHED, Definition, HasName, HasSid, Measure, names
 from pytest_pveha.judge.watched import answered_since
+from pytest_pveha.record.kinds import Seen
 
 Params = Mapping[str, Any]
 

@@ -217,7 +217,7 @@ def judge_fences(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Me
             fenced.add(seen.what.partition("/")[2])
         if seen.what.startswith("service/") and seen.new.partition("@")[0] == "fence":
             fenced.add(seen.new.partition("@")[2])
-    answers = {text(audit.get("answer")) for audit in test.audits if text(audit.get("audit")) == "bad_news"}
+    answers = {audit.answer for audit in test.audits if audit.audit == "bad_news"}
     return counted(len(fenced), len(fenced) if answers == {"yes"} else None)
 
 

@@ -9,7 +9,7 @@ from typing import Any
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge import recorded
 from pytest_pveha.judge.measured import Measured, counted
-from pytest_pveha.judge.records import TestFacts, text
+from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.registry import Definition, Measure
 
 
@@ -20,11 +20,11 @@ def judge_unmet(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Mea
         Inconclusive: nothing was expected about the topic.
     """
     del params
-    rows = [row for row in test.expects if text(row.get("topic")) == subject]
+    rows = [row for row in test.expects if row.topic == subject]
     if not rows:
         raise Inconclusive(f"nothing was expected about {subject}")
-    unmet = [row for row in rows if row.get("outcome") == "not_met"]
-    untold = [row for row in rows if row.get("outcome") not in ("met", "not_met", "not_there")]
+    unmet = [row for row in rows if row.outcome == "not_met"]
+    untold = [row for row in rows if row.outcome not in ("met", "not_met", "not_there")]
     findings = [finding for row in unmet + untold for finding in recorded.of_expectation(row)]
     return replace(counted(len(unmet), len(unmet) + len(untold)), findings=tuple(findings))
 

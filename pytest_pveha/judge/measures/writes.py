@@ -11,14 +11,18 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import combinations
 from math import sqrt
-from typing import Any, Final, Protocol
+from typing import Any, Final, Protocol, TypeVar
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.intervals import spells_of
 from pytest_pveha.judge.measured import Measured, at_least, counted, number, seconds_down, seconds_up
 from pytest_pveha.judge.measures.process_overlaps import ran_on
-from pytest_pveha.judge.records import SECOND, TestFacts, integer, mapping, real, text
+from pytest_pveha.judge.records import SECOND, TestFacts, text
 from pytest_pveha.judge.registry import UNWATCHED, Definition, HasSid, Measure
+from pytest_pveha.record.kinds import MOST, LedgerCheck, LedgerLine, LedgerRead, LedgerSilent
+from pytest_pveha.terms.placement import Placement
+
+L = TypeVar("L", bound=LedgerLine)
 
 STEP: Final = 10_000_000
 """The unit (ns) to which /proc/uptime is rounded down: proc(5)."""
@@ -40,14 +44,12 @@ RATE: Final = 0.001
 
 @dataclass(frozen=True, slots=True)
 class WritesReading:
-    """One reading of one incarnation's writes."""
+    """One reading of one incarnation's writes, without impossible values."""
 
     asked: int
     answered: int
     uptime: int | None
     """The incarnation's uptime at the reading; None if another one lives by now."""
-    acknowledged: int
-    failed: int
     broken: int
     first_ack: int | None
     last_ack: int | None
@@ -112,14 +114,14 @@ def surely_lost(test: TestFacts, subject: str) -> int:
 
     What a replica lacks within its RPO doesn't count.
     """
-    lost = sum(max(0, integer(row.get("lost")) or 0) for row in _events(test, subject, "check"))
+    lost = sum(max(0, row.lost) for row in _checks(test, subject))
     return 0 if lost and _within_rpo(test, subject) else lost
 
 
 def _within_rpo(test: TestFacts, subject: str) -> bool:
     """Return whether the canary is replicated, HA recovered it from its node, and it lost no more than its RPO."""
-    rpo = real(mapping(mapping(test.scene.get("canaries")).get(subject)).get("rpo"))
-    home = text(mapping(mapping(test.scene.get("guests")).get(subject)).get("was")).partition("@")[2]
+    rpo = test.scene.canary(subject).rpo
+    home = Placement.of(test.scene.guest(subject).was).node
     if not rpo or not (test.told(f"boots/{home}") or any(home in fault.down for fault in test.faults)):
         return False
     try:
@@ -148,11 +150,11 @@ def judge_lost_writes(test: TestFacts, subject: str, params: Mapping[str, Any]) 
     checks = _looked(test, subject, begin)
     lost = surely_lost(test, subject)
     broken = sum(row.broken for life in lives for row in life.readings)
-    durable = max((integer(row.get("durable")) or 0) for row in checks)
+    durable = max(row.durable for row in checks)
     gone = _silent_later(test, subject)
     count = counted(lost + broken, None if gone else lost + broken)
     details = f"of {durable} that were durable" + (f", {broken} of them changed" if broken else "") + gone
-    if not lost and any(check.get("lost") for check in checks):
+    if not lost and any(check.lost for check in checks):
         details += "; its replica lacked the last ones, within its RPO"
     return Measured(count.value, count.low, count.high, "count", about=details)
 
@@ -178,27 +180,27 @@ def judge_data_loss(test: TestFacts, subject: str, params: Mapping[str, Any]) ->
     begin = _begin(test) if not copy else 0
     checks = [
         row
-        for row in _events(test, subject, "copy" if copy else "check")
-        if _at(row, "asked") >= begin and (not copy or text(row.get("copy")) == copy)
+        for row in _events(test, subject, "copy" if copy else "check", LedgerCheck)
+        if row.asked >= begin and (not copy or row.copy == copy)
     ]
     if not checks:
         raise Inconclusive(f"its writes were not looked for{' in ' + copy if copy else ' after the fault'}")
-    worst = max(checks, key=lambda row: integer(row.get("lost")) or 0)
-    life = {row.name: row for row in _lives(test, subject)}.get(text(worst.get("kept_of")))
-    kept, last = integer(worst.get("kept_ack")), integer(worst.get("last_ack"))
+    worst = max(checks, key=lambda row: row.lost)
+    life = {row.name: row for row in _lives(test, subject)}.get(worst.kept_of or "")
+    kept, last = worst.kept_ack, worst.last_ack
     if life is None or kept is None or last is None or not life.seen:
         raise Inconclusive(f"when the last write of {subject} that is left was made cannot be told")
     if copy:
         low, high = life.ours(kept)
-        end = _at(worst, "since") if "since" in worst else _at(worst, "asked")
+        end = worst.asked
         return Measured(None, seconds_down(max(0, end - high)), seconds_up(max(0, end - low)), "s")
     fault = test.fault()
     bounds = None if fault is None else fault.bounds
     if bounds is None:
         raise Inconclusive("when the fault took effect was not seen")
-    surely = max(0, last - kept) if text(worst.get("of")) == life.name and worst.get("lost") else 0
+    surely = max(0, last - kept) if worst.of == life.name and worst.lost else 0
     kept_low, _ = life.ours(kept)
-    rest = _acks_after(life, kept, bounds[1]) if not worst.get("lost") else kept_low
+    rest = _acks_after(life, kept, bounds[1]) if not worst.lost else kept_low
     return Measured(None, seconds_down(surely), seconds_up(max(surely, bounds[1] - rest)), "s")
 
 
@@ -533,22 +535,22 @@ def _share(spread: Counter[int], part: float) -> float:
     return (value + 1) / 100
 
 
-def _looked(test: TestFacts, subject: str, begin: int) -> Sequence[dict[str, Any]]:
+def _looked(test: TestFacts, subject: str, begin: int) -> Sequence[LedgerCheck]:
     """Return all checks for durable writes. Raises Inconclusive if there was none after the fault."""
     if _checked(test, subject) < begin:
         raise Inconclusive(f"its writes were not looked for after the fault{_why_unread(test, subject)}")
-    return _events(test, subject, "check")
+    return _checks(test, subject)
 
 
 def _checked(test: TestFacts, subject: str) -> int:
     """Return when (mono ns) durable writes were checked last; -1 if never."""
-    return max((_at(check, "asked") for check in _events(test, subject, "check")), default=-1)
+    return max((check.asked for check in _checks(test, subject)), default=-1)
 
 
 def _silent_later(test: TestFacts, subject: str) -> str:
     """Return the end of a sentence if the guest was silent at a later reading, else an empty string."""
     last = _checked(test, subject)
-    silent = any(_at(silence, "asked") > last for silence in _events(test, subject, "silent"))
+    silent = any(silence.asked > last for silence in _events(test, subject, "silent", LedgerSilent))
     return f"; it was not read to the end{_why_unread(test, subject)}" if silent else ""
 
 
@@ -559,28 +561,29 @@ def _begin(test: TestFacts) -> int:
     return fault.before
 
 
-def _events(test: TestFacts, subject: str, event: str) -> Sequence[dict[str, Any]]:
-    return test.once(("ledger",), lambda: _by_guest(test.ledger)).get((subject, event), ())
+def _checks(test: TestFacts, subject: str) -> Sequence[LedgerCheck]:
+    return _events(test, subject, "check", LedgerCheck)
 
 
-def _by_guest(ledger: Iterable[dict[str, Any]]) -> dict[tuple[str, str], list[dict[str, Any]]]:
+def _events(test: TestFacts, subject: str, event: str, model: type[L]) -> Sequence[L]:
+    lines = test.once(("ledger",), lambda: _by_guest(test.ledger)).get((subject, event), ())
+    return [line for line in lines if isinstance(line, model)]
+
+
+def _by_guest(ledger: Iterable[LedgerLine]) -> dict[tuple[str, str], list[LedgerLine]]:
     """Return the ledger's lines by guest and event."""
-    lines: dict[tuple[str, str], list[dict[str, Any]]] = {}
+    lines: dict[tuple[str, str], list[LedgerLine]] = {}
     for line in ledger:
-        lines.setdefault((text(line.get("guest")), text(line.get("event"))), []).append(line)
+        lines.setdefault((line.guest, line.event), []).append(line)
     return lines
-
-
-def _at(line: Mapping[str, Any], key: str) -> int:
-    return integer(line.get(key)) or 0
 
 
 def _why_unread(test: TestFacts, subject: str) -> str:
     """Return the end of a sentence that says why nothing could be read."""
-    silent = _events(test, subject, "silent")
+    silent = _events(test, subject, "silent", LedgerSilent)
     if silent:
-        return f": {text(silent[-1].get('saw'))[:300]}"
-    return "" if any(text(line.get("guest")) == subject for line in test.ledger) else ": it was not watched"
+        return f": {silent[-1].saw[:300]}"
+    return "" if any(line.guest == subject for line in test.ledger) else ": it was not watched"
 
 
 def _lives(test: TestFacts, subject: str) -> list[Life]:
@@ -590,42 +593,26 @@ def _lives(test: TestFacts, subject: str) -> list[Life]:
 
 def _read_lives(test: TestFacts, subject: str) -> list[Life]:
     lives: dict[str, Life] = {}
-    for line in _events(test, subject, "read"):
-        name = text(line.get("of"))
+    for line in _events(test, subject, "read", LedgerRead):
+        name = line.of
         if name:
             lives.setdefault(name, Life(name)).readings.append(_reading(line))
     return list(lives.values())
 
 
-def _reading(line: Mapping[str, Any]) -> WritesReading:
-    def whole(key: str) -> int:
-        return max(0, integer(line.get(key)) or 0)
-
+def _reading(line: LedgerRead) -> WritesReading:
     return WritesReading(
-        asked=_at(line, "asked"),
-        answered=_at(line, "answered"),
-        uptime=integer(line.get("uptime")) if line.get("mine") is True else None,
-        acknowledged=whole("acknowledged"),
-        failed=whole("failed"),
-        broken=whole("broken"),
-        first_ack=integer(line.get("first_ack")),
-        last_ack=integer(line.get("last_ack")),
-        gaps=_spread(line.get("gaps")),
-        took=_spread(line.get("took")),
-        long=tuple((start, stop) for start, stop in _pairs(line.get("long")) if start <= stop),
+        asked=line.asked,
+        answered=line.answered,
+        uptime=line.uptime if line.mine else None,
+        broken=max(0, line.broken),
+        first_ack=line.first_ack,
+        last_ack=line.last_ack,
+        gaps=_spread(line.gaps),
+        took=_spread(line.took),
+        long=tuple((start, stop) for start, stop in line.long if start <= stop),
     )
 
 
-def _pairs(value: object) -> list[tuple[int, int]]:
-    rows = value if isinstance(value, list) else []
-    pairs = []
-    for row in rows:
-        if isinstance(row, list) and len(row) == 2:
-            left, right = integer(row[0]), integer(row[1])
-            if left is not None and right is not None:
-                pairs.append((left, right))
-    return pairs
-
-
-def _spread(value: object) -> dict[int, int]:
-    return {size: count for size, count in _pairs(value) if size >= 0 and 0 < count < 1 << 40}
+def _spread(pairs: Iterable[tuple[int, int]]) -> dict[int, int]:
+    return {size: count for size, count in pairs if size >= 0 and 0 < count < MOST}

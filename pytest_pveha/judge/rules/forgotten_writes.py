@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from pytest_pveha.judge import scene
 from pytest_pveha.judge.measures.writes import surely_lost
-from pytest_pveha.judge.records import TestFacts, mapping
+from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.rules.rule import Breach, NoSubject, rule
 
 
@@ -19,7 +19,7 @@ from pytest_pveha.judge.rules.rule import Breach, NoSubject, rule
 def forgotten_writes(test: TestFacts) -> Iterator[Breach]:
     """No canary loses a write that was read back as durable, unless the test judges its writes itself."""
     scene.nodes(test)
-    canaries = mapping(test.scene.get("canaries"))
+    canaries = test.scene.canaries
     if not canaries:
         raise NoSubject
     for sid in sorted(canaries.keys() - scene.claimed(test, "lost_writes", "data_loss")):

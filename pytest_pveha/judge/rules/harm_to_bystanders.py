@@ -11,8 +11,9 @@ from pytest_pveha.judge import scene
 from pytest_pveha.judge.guest_history import BY_PEOPLE, touches
 from pytest_pveha.judge.measures.slowness import FEW, judge_answer_slowdown
 from pytest_pveha.judge.measures.writes import judge_write_slowdown, judge_write_stall
-from pytest_pveha.judge.records import NEVER, TestFacts, mapping, real, strings
+from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.rules.rule import Breach, NoSubject, rule
+from pytest_pveha.record.kinds import NEVER
 from pytest_pveha.terms.finding import Finding, define
 
 REBOOTED = define(
@@ -26,7 +27,7 @@ REBOOTED = define(
 
 def _unknown_causes(test: TestFacts) -> Iterator[tuple[str, Finding]]:
     """Yield each reboot from inside a bystander, as something that is not proven. A guest that crashes looks alike."""
-    if scene.begin_of_faults(test) is None or not strings(test.scene.get("nodes")):
+    if scene.begin_of_faults(test) is None or not test.scene.nodes:
         return
     for sid in scene.bystanders(test):
         if history.reboots(test, sid):
@@ -85,7 +86,7 @@ def _meanwhile(test: TestFacts, moment: int) -> str:
 
 
 def _slower(test: TestFacts, sid: str) -> str:
-    objective, wanted = real(test.scene.get("slowdown")), history.asked_for(test, sid)
+    objective, wanted = test.scene.slowdown, history.asked_for(test, sid)
     healed = max(fault.healed_at or 0 for fault in test.faults)
     for during, span, takes in ((False, (healed, NEVER), "it takes"), (True, (0, healed), "during the fault it took")):
         try:
@@ -98,7 +99,7 @@ def _slower(test: TestFacts, sid: str) -> str:
 
 
 def _stalled(test: TestFacts, sid: str) -> str:
-    objective = real(mapping(mapping(test.scene.get("canaries")).get(sid)).get("stall"))
+    objective = test.scene.canary(sid).stall
     if objective is None or sid in scene.claimed(test, "write_stall") or history.tasks(test, sid, BY_PEOPLE):
         return ""
     try:
@@ -113,9 +114,9 @@ def _crawls(test: TestFacts, sid: str) -> str:
 
     So does Ceph's recovery, unless the canary's disks are known to lie elsewhere.
     """
-    objective = real(test.scene.get("slowdown"))
-    has_ceph = mapping(mapping(test.scene.get("guests")).get(sid)).get("stall") is not None
-    on_ceph = mapping(mapping(test.scene.get("canaries")).get(sid)).get("ceph", has_ceph)
+    objective = test.scene.slowdown
+    has_ceph = test.scene.guest(sid).stall is not None
+    on_ceph = has_ceph if (known := test.scene.canary(sid).ceph) is None else known
     if objective is None or on_ceph or any(re.fullmatch(BY_PEOPLE, task.type) for task in test.tasks or ()):
         return ""
     for during, take in ((False, "its writes take"), (True, "during the fault its writes took")):

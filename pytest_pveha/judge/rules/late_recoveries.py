@@ -11,8 +11,9 @@ from pytest_pveha.judge import scene
 from pytest_pveha.judge.guest_history import BY_PEOPLE, silences, touches
 from pytest_pveha.judge.measured import seconds_down, seconds_up
 from pytest_pveha.judge.outages import timing_probes
-from pytest_pveha.judge.records import NEVER, TestFacts, mapping, real
+from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.rules.rule import Breach, NoSubject, rule
+from pytest_pveha.record.kinds import NEVER
 
 STOPPED: Final = ("request_stop", "stopped")
 """States in which somebody asked HA to stop a service."""
@@ -34,8 +35,7 @@ def late_recoveries(test: TestFacts) -> Iterator[Breach]:
     A claim doesn't cover outages that begin after it and after the last heal, such as on the way home.
     """
     scene.nodes(test)
-    guests = {sid: mapping(row) for sid, row in mapping(test.scene.get("guests")).items()}
-    limits = {sid: rto for sid, row in guests.items() if row.get("ha") is True and (rto := real(row.get("rto")))}
+    limits = {sid: guest.rto for sid, guest in test.scene.guests.items() if guest.ha and guest.rto}
     if not limits:
         raise NoSubject
     begin, unsure = scene.begin_of_faults(test) or 0, ""

@@ -8,8 +8,9 @@ from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge import scene
 from pytest_pveha.judge.intervals import spells_of
 from pytest_pveha.judge.measured import seconds_down, seconds_up
-from pytest_pveha.judge.records import NEVER, TestFacts, mapping, real
+from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.rules.rule import Breach, NoSubject, rule
+from pytest_pveha.record.kinds import NEVER
 
 
 @rule(
@@ -20,9 +21,9 @@ from pytest_pveha.judge.rules.rule import Breach, NoSubject, rule
 )
 def late_returns(test: TestFacts) -> Iterator[Breach]:
     """Each node is back in the cluster in the time that the site may take to settle, counted from the last heal."""
-    settle = real(test.scene.get("settle"))
-    nodes, guests = scene.nodes(test), mapping(test.scene.get("guests"))
-    if settle is None or not any(mapping(row).get("ha") for row in guests.values()):
+    settle = test.scene.settle
+    nodes, guests = scene.nodes(test), test.scene.guests
+    if settle is None or not any(row.ha for row in guests.values()):
         raise NoSubject  # without HA there may be no Proxmox VE that tells who is in the cluster
     begin, unsure = scene.begin_of_faults(test) or 0, ""
     last = max((seen.high for seen in test.seen), default=0)

@@ -9,8 +9,9 @@ from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge import scene
 from pytest_pveha.judge.guest_history import touches
 from pytest_pveha.judge.intervals import Span
-from pytest_pveha.judge.records import NEVER, SECOND, FaultRecord, TestFacts
+from pytest_pveha.judge.records import SECOND, FaultRecord, TestFacts
 from pytest_pveha.judge.rules.rule import Breach, rule
+from pytest_pveha.record.kinds import NEVER
 
 WHILE_ALIVE: Final = 20 * SECOND
 """If a process's end is known to within this time (ns), its node outlived it: no node boots as fast."""

@@ -13,7 +13,7 @@ from pytest_pveha.judge.guest_history import MIGRATING, SOON, touches
 from pytest_pveha.judge.intervals import Span, spells_of
 from pytest_pveha.judge.measured import seconds_down, seconds_up
 from pytest_pveha.judge.measures.writes import judge_double_runs
-from pytest_pveha.judge.records import PROCESSES, SECOND, TestFacts, mapping, text
+from pytest_pveha.judge.records import PROCESSES, SECOND, TestFacts
 from pytest_pveha.judge.rules.rule import Breach, rule
 
 UNREAD: Final = 120 * SECOND
@@ -33,16 +33,16 @@ def runs_on_two_nodes(test: TestFacts) -> Iterator[Breach]:
 
     Nor does a canary write from two lives at the same time.
     """
-    for sid in sorted({text(line.get("guest")) for line in test.ledger}):
+    for sid in sorted({line.guest for line in test.ledger}):
         if lives := _lives_at_once(test, sid):
             yield Breach(sid, lives, "it lived twice at the same time, and both wrote")
     begin = min((fault.before for fault in test.faults if fault.before is not None), default=0)  # a trial, too
     seen_until = {node: _read_until(test, node, begin) for node in scene.nodes(test)}
-    for sid, guest in sorted(mapping(test.scene.get("guests")).items()):
+    for sid, guest in sorted(test.scene.guests.items()):
         stays = {
             node: spans for node, end in seen_until.items() if (spans := _surely_there(test, sid, node, begin, end))
         }
-        managed = mapping(guest).get("ha") is True
+        managed = guest.ha
         moves = history.moves(test, sid) + ([] if managed else history.tasks(test, sid, MIGRATING))
         if test.tasks is not None:
             yield from _unseen_twins(test, sid, stays, moves)

@@ -25,7 +25,8 @@ from pytest_pveha.judge.measures.storage import (
     judge_restarts,
     judge_worst_lost_span,
 )
-from pytest_pveha.judge.records import FaultRecord, Seen, StreakRecord, TestFacts
+from pytest_pveha.judge.records import FaultRecord, TestFacts
+from pytest_pveha.record.kinds import Samples, Seen
 
 S = 1_000_000_000
 NFS = (
@@ -270,7 +271,7 @@ def facts(*seen: Seen, watched: bool = True) -> TestFacts:
     fault.healed_at = 200 * S
     test = TestFacts("t", faults=[fault], seen=list(seen))
     if watched:
-        run = StreakRecord("inside:n1", "node:n1:inside", "good", "", 1, 300 * S, 2, 301 * S, 150, 2 * S)
+        run = Samples("inside:n1", "node:n1:inside", "good", "", 1, 300 * S, 2, 301 * S, 150, 2 * S)
         test.runs.append(run)
     return test
 

@@ -16,7 +16,8 @@ from pytest_pveha.judge.measures.resets import STAMP_AFTER_FEED, which_watchdog
 from pytest_pveha.judge.measures.resets import judge_reset_after as judged_reset_after
 from pytest_pveha.judge.measures.resets import judge_reset_after_last_feed as judged_last_feed
 from pytest_pveha.judge.measures.takeovers import judge_half_alive as judged_half_alive
-from pytest_pveha.judge.records import SECOND, FaultRecord, Seen, StreakRecord, TestFacts
+from pytest_pveha.judge.records import SECOND, FaultRecord, TestFacts
+from pytest_pveha.record.kinds import Samples, Seen
 
 NODE = {"node": "pve3"}
 
@@ -72,9 +73,7 @@ def asked_at_its_api() -> TestFacts:
     spans = [("good", 90, 109), ("bad", 110, 255), ("good", 256, 259), ("bad", 260, 262), ("good", 263, 310)]
     for answer, first, last in spans:
         moments = first * SECOND, last * SECOND
-        test.runs.append(
-            StreakRecord("node:pve3", "node:pve3", answer, "", *moments, *moments, last - first + 1, SECOND)
-        )
+        test.runs.append(Samples("node:pve3", "node:pve3", answer, "", *moments, *moments, last - first + 1, SECOND))
     return test
 
 

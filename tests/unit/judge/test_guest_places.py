@@ -14,7 +14,8 @@ from pytest_pveha.handles.guest import Guest
 from pytest_pveha.judge import Measure, claims, failed_requests, time_home
 from pytest_pveha.judge.measured import Measured, counted
 from pytest_pveha.judge.measures import guest_places
-from pytest_pveha.judge.records import FaultRecord, Seen, TestFacts
+from pytest_pveha.judge.records import FaultRecord, TestFacts
+from pytest_pveha.record.kinds import ClaimLine, Seen
 
 S = 1_000_000_000
 VICTIM = {"node": "n1"}
@@ -166,7 +167,9 @@ def test_a_policy_that_moves_nobody_is_named() -> None:
     """Whoever reads the reason learns which policy it was."""
     claim = {"measure": "not_moved", "subject": "vm:101", "op": "none", "unit": "count"}
     claim["params"] = {**VICTIM, "policy": "conditional"}  # type: ignore[assignment]
-    verdict = claims.evaluate(facts(saw("service/vm:101", "started@n1", "freeze@n1", 110, 111), LEFT), claim)
+    verdict = claims.evaluate(
+        facts(saw("service/vm:101", "started@n1", "freeze@n1", 110, 111), LEFT), ClaimLine.from_json(claim)
+    )
     assert verdict.verdict == "rejected"
     assert verdict.findings[0].headline == "vm:101 was not migrated before n1 went down (shutdown policy: conditional)"
 
@@ -182,7 +185,9 @@ def test_a_policy_that_moves_nobody_is_named() -> None:
 def test_what_is_about_no_guest_keeps_no_test_open(measure: Measure, why: str) -> None:
     """It is listed with its reason, and not taken for a claim about the cluster that nobody could measure."""
     claim = {"measure": measure.measure, "subject": measure.subject, "params": measure.params, "unit": measure.unit}
-    verdict = claims.evaluate(facts(*placed("n2", 120, 121)), {**claim, "op": "at_most", "objective": 600})
+    verdict = claims.evaluate(
+        facts(*placed("n2", 120, 121)), ClaimLine.from_json({**claim, "op": "at_most", "objective": 600})
+    )
     assert (verdict.verdict, verdict.findings[0].fields["why"]) == ("not proven", why)
 
 

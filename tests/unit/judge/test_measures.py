@@ -17,8 +17,9 @@ from pytest_pveha.judge.measured import Measured, at_least, between, compare, co
 from pytest_pveha.judge.measures.durations import judge_downtime, judge_recovery_time
 from pytest_pveha.judge.outages import hidden, outages
 from pytest_pveha.judge.phases import phases
-from pytest_pveha.judge.records import StreakRecord, TestFacts, gather
+from pytest_pveha.judge.records import TestFacts, gather
 from pytest_pveha.judge.registry import Definition
+from pytest_pveha.record.kinds import Samples
 
 LIMIT = 2 * S
 MS = 1_000_000
@@ -95,7 +96,7 @@ class History:
     """A subject that was up and down by turns, and the runs of answers of somebody who asked."""
 
     edges: list[int]
-    runs: list[StreakRecord]
+    runs: list[Samples]
 
     def down(self, begin: int, end: int) -> int:
         """How long it was down between two moments."""
@@ -133,16 +134,16 @@ def histories(draw: st.DrawFn) -> History:
     return History(edges, in_runs(answers))
 
 
-def in_runs(answers: list[tuple[str, int, int]]) -> list[StreakRecord]:
+def in_runs(answers: list[tuple[str, int, int]]) -> list[Samples]:
     """Equal answers following one another, as the sampler writes them."""
-    runs: list[StreakRecord] = []
+    runs: list[Samples] = []
     for word, sent, end in answers:
         if runs and runs[-1].answer == word:
             last = runs[-1]
             gap = max(last.worst_gap, sent - last.last)
-            runs[-1] = StreakRecord("p", "s", word, "", last.first, sent, last.first_end, end, last.count + 1, gap)
+            runs[-1] = Samples("p", "s", word, "", last.first, sent, last.first_end, end, last.count + 1, gap)
         else:
-            runs.append(StreakRecord("p", "s", word, "", sent, sent, end, end, 1, 0))
+            runs.append(Samples("p", "s", word, "", sent, sent, end, end, 1, 0))
     return runs
 
 
@@ -371,7 +372,7 @@ def test_the_truth_lies_within_the_recovery_time() -> None:
             up = moment < ns(effect) or moment >= ns(back)
             answers.append((GOOD if up else BAD, sent, sent + step * MS))
         test = sampled()
-        test.runs = [StreakRecord("tcp:vm:101", "vm:101", *_rest(run)) for run in in_runs(answers)]
+        test.runs = [Samples("tcp:vm:101", "vm:101", *_rest(run)) for run in in_runs(answers)]
         measured = judge_recovery_time(test, "vm:101", {})
         assert measured.high is not None
         assert measured.low - 1e-6 <= back - effect <= measured.high + 1e-6
@@ -379,7 +380,7 @@ def test_the_truth_lies_within_the_recovery_time() -> None:
     check()
 
 
-def _rest(run: StreakRecord) -> tuple[Any, ...]:
+def _rest(run: Samples) -> tuple[Any, ...]:
     return run.answer, run.saw, run.first, run.last, run.first_end, run.last_end, run.count, run.worst_gap
 
 
@@ -444,14 +445,12 @@ def test_measures_are_data() -> None:
 
 def test_silence_begins_when_the_question_had_arrived() -> None:
     """Not when it was given up: it had left, and its way is no longer than there and back was just before."""
-    good = StreakRecord("p", "s", "good", "", 0, 10 * S, 2 * MS, 10 * S + 3 * MS, 101, 100 * MS)
-    after = StreakRecord("p", "s", "good", "", 12 * S, 20 * S, 12 * S + 2 * MS, 20 * S + 2 * MS, 81, 100 * MS)
+    good = Samples("p", "s", "good", "", 0, 10 * S, 2 * MS, 10 * S + 3 * MS, 101, 100 * MS)
+    after = Samples("p", "s", "good", "", 12 * S, 20 * S, 12 * S + 2 * MS, 20 * S + 2 * MS, 81, 100 * MS)
 
-    def silent(first_out: int | None) -> StreakRecord:
+    def silent(first_out: int | None) -> Samples:
         sent = 10 * S + 100 * MS
-        return StreakRecord(
-            "p", "s", "bad", "", sent, sent + S, sent + 90 * MS, sent + S + 90 * MS, 11, 100 * MS, first_out
-        )
+        return Samples("p", "s", "bad", "", sent, sent + S, sent + 90 * MS, sent + S + 90 * MS, 11, 100 * MS, first_out)
 
     for first_out, arrived in (
         (None, 190 * MS),  # refused: when the answer came
@@ -465,7 +464,7 @@ def test_silence_begins_when_the_question_had_arrived() -> None:
         assert first.start_high == 10 * S + 190 * MS
 
 
-@pytest.mark.parametrize("out", ["soon", None, -1, 10**18])
+@pytest.mark.parametrize("out", ["soon", 1.5, -1, 10**18])
 def test_an_impossible_moment_of_leaving_spoils_the_line(out: object) -> None:
     """It is named, not guessed."""
     test = sampled(samples("tcp:vm:101", "good", -5, 0), samples("tcp:vm:101", "bad", 0.1, 1, first_out=out))

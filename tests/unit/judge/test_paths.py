@@ -12,7 +12,8 @@ from journal_builder import TEST, Entry, S, accepted_run, chained
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.measured import compare
 from pytest_pveha.judge.measures import paths
-from pytest_pveha.judge.records import FencePathRecord, TestFacts, gather
+from pytest_pveha.judge.records import TestFacts, gather
+from pytest_pveha.record.kinds import PathLine
 from pytest_pveha.report.paths import matrix
 
 NODES = ["n1", "n2", "n3"]
@@ -124,6 +125,6 @@ def test_the_report_has_a_table_of_them() -> None:
 
 def test_the_table_escapes_nothing_away() -> None:
     """A path that nobody asked is shown as such."""
-    table = matrix([FencePathRecord("n1", "n2", "yes", "on", (0.1, 0.2), "yes", "", "yes", "")])
+    table = matrix([PathLine("n1", "n2", "yes", "on", 0, 200_000_000, 0.1, own="yes", may="yes")])
     assert table is not None
     assert table["rows"][1]["cells"][0]["text"] == "not asked"

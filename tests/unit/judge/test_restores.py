@@ -9,6 +9,7 @@ import pytest
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.measures.restores import judge_backup_age, judge_restore_time
 from pytest_pveha.judge.records import SECOND, FaultRecord, TestFacts
+from pytest_pveha.record.kinds import BackupLine, ExpectLine
 
 MARKS = {"marks": ["vm:101 is restored", "the copy of vm:101 answers inside"]}
 
@@ -20,7 +21,7 @@ def facts(*expects: dict[str, Any], injected: bool = True) -> TestFacts:
     )
     if injected:
         fault.before, fault.after = 100 * SECOND, 101 * SECOND
-    return TestFacts("t", faults=[fault], expects=list(expects))
+    return TestFacts("t", faults=[fault], expects=[ExpectLine.from_json(row) for row in expects])
 
 
 def met(condition: str, low: float, high: float) -> dict[str, Any]:
@@ -72,8 +73,8 @@ def test_a_mark_that_was_missed_is_more_than_that() -> None:
 def test_an_age_has_its_error() -> None:
     """Both bounds as they were told; without a look, or upside down, it is inconclusive."""
     row = {"guest": "vm:101", "volume": "pbs1:backup/vm/101/x", "taken": 5, "least": 21599.0, "most": 21601.5}
-    found = judge_backup_age(TestFacts("t", backups=[row]), "vm:101", {})
+    found = judge_backup_age(TestFacts("t", backups=[BackupLine.from_json(row)]), "vm:101", {})
     assert (found.low, found.high, found.about) == (21599.0, 21601.5, "pbs1:backup/vm/101/x")
     for rows in ([], [{**row, "guest": "vm:102"}], [{**row, "least": 30000.0}], [{**row, "most": "x"}]):
         with pytest.raises(Inconclusive):
-            judge_backup_age(TestFacts("t", backups=rows), "vm:101", {})
+            judge_backup_age(TestFacts("t", backups=[BackupLine.from_json(row) for row in rows]), "vm:101", {})

@@ -18,6 +18,7 @@ from pytest_pveha.judge.measures import durations, process_overlaps, quorum, res
 from pytest_pveha.judge.phases import phases
 from pytest_pveha.judge.records import TestFacts, gather
 from pytest_pveha.judge.registry import MEASURES
+from pytest_pveha.record.kinds import AuditLine, ClaimLine
 
 NODES = {"nodes": ["pve1", "pve2"]}
 SIDES = {"one": ["pve1"], "other": ["pve2"]}
@@ -269,7 +270,7 @@ def test_nothing_happened_counts_only_where_somebody_looked() -> None:
     quiet = facts(*asked("api", "pve1", "pve2"), *quorate("pve1"), *quorate("pve2"))
     unread = takeovers.judge_fences(quiet, "cluster", NODES)
     assert (unread.low, unread.high) == (0, None), "a fence may have passed between two looks"
-    quiet.audits.append({"audit": "bad_news", "answer": "yes"})
+    quiet.audits.append(AuditLine("bad_news", "yes"))
     with pytest.raises(Inconclusive, match="was not asked for"):
         takeovers.judge_fences(facts(*asked("api", until=100)), "cluster", {})
     assert takeovers.judge_fences(quiet, "cluster", NODES).high == 0
@@ -366,7 +367,7 @@ def test_a_missed_claim_says_on_which_side_it_missed(op: str, objective: int | N
     """One of two nodes lost quorum: too few where both were to, too many where none was."""
     test = facts(*asked("pve1", "pve2"), *quorate("pve1", 8))
     claim = {"measure": "quorum_losses", "subject": "cluster", "op": op, "objective": objective, "params": NODES}
-    verdict = claims.evaluate(test, claim)
+    verdict = claims.evaluate(test, ClaimLine.from_json(claim))
     assert verdict.verdict == "rejected"
     assert verdict.findings[0].headline == cause
 

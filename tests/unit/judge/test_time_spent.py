@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any, cast
 
 from hypothesis import given
@@ -12,6 +12,7 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.judge.records import Facts, FaultRecord
 from pytest_pveha.judge.time_spent import spent
 from pytest_pveha.record.journal import Line
+from pytest_pveha.record.kinds import RunClose
 
 
 @dataclass
@@ -19,7 +20,6 @@ class At:
     """A line, as far as it matters here."""
 
     mono: int
-    data: dict[str, Any] = field(default_factory=dict)
 
 
 def facts(whole: float, **close: Any) -> Facts:
@@ -27,7 +27,8 @@ def facts(whole: float, **close: Any) -> Facts:
     fault = FaultRecord("power-cut-1", "PowerCut", {}, "t")
     return Facts(
         first=cast("Line", At(5 * SECOND)),
-        close=cast("Line", At(5 * SECOND + round(whole * SECOND), close)),
+        close=RunClose.from_json(close),
+        closing=cast("Line", At(5 * SECOND + round(whole * SECOND))),
         faults=[fault],
     )
 

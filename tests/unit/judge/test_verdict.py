@@ -31,7 +31,7 @@ from jsonschema import Draft202012Validator
 from pytest_pveha.judge.schema import verdict_schema
 from pytest_pveha.judge.timeline import timelines
 from pytest_pveha.judge.verdict import Verdict, dump, exit_code, judge
-from pytest_pveha.record.kinds import FIELDS
+from pytest_pveha.record.kinds import KINDS
 from pytest_pveha.terms.finding import Finding
 
 
@@ -532,8 +532,12 @@ WORDS = st.sampled_from([
 @st.composite
 def any_entry(draw: st.DrawFn) -> Entry:
     """A line of a known kind whose fields are anything."""
-    kind = draw(st.sampled_from(sorted(FIELDS)))
-    data = {key: draw(JSON | WORDS | st.integers(-5, 2**40)) for key in sorted(FIELDS[kind]) if draw(st.booleans())}
+    kind = draw(st.sampled_from(sorted(KINDS)))
+    data = {
+        key: draw(JSON | WORDS | st.integers(-5, 2**40))
+        for key in sorted(KINDS[kind].required())
+        if draw(st.booleans())
+    }
     return Entry(kind, data, draw(st.sampled_from([TEST, None, "other"])))
 
 

@@ -11,7 +11,7 @@ from journal_builder import TEST, Entry, chained
 
 from pytest_pveha.judge.records import SECOND, gather
 from pytest_pveha.observe.watchers.streaks import Streaks
-from pytest_pveha.record.kinds import FIELDS
+from pytest_pveha.record.kinds import KINDS
 
 EVERY = 2 * SECOND
 
@@ -103,7 +103,7 @@ def test_what_is_on_record_is_what_was_heard(answers: list[tuple[str, int, int]]
         streaks.add("ceph", answer, begin, now)
         asked.append((answer, begin, now))
     streaks.stop()
-    assert all(FIELDS[kind] <= data.keys() for kind, data in lines)
+    assert all(KINDS[kind].required() <= data.keys() for kind, data in lines)
     runs = gather(chained(Entry(kind, data, TEST) for kind, data in lines)).tests[TEST].runs
     assert sum(run.count for run in runs) == len(asked)
     left = list(asked)

@@ -17,7 +17,7 @@ from hypothesis import strategies as st
 from pytest_pveha.clock import SECOND, Instant, LiveClock
 from pytest_pveha.errors import EvidenceError, SiteBusy
 from pytest_pveha.record.journal import FIRST, Journal, canonical_json, read
-from pytest_pveha.record.kinds import FIELDS, missing
+from pytest_pveha.record.kinds import KINDS
 from pytest_pveha.record.volatile import canonical
 
 
@@ -336,6 +336,6 @@ def test_the_same_events_are_the_same_journal(tmp_path: Path) -> None:
 
 
 def test_missing_fields_are_named() -> None:
-    """The table says what a line of a kind lacks."""
-    assert missing("fault.close", {"fault": "f"}) == ["outcome"]
-    assert all(missing(kind, dict.fromkeys(fields)) == [] for kind, fields in FIELDS.items())
+    """The model says what a line of a kind lacks."""
+    assert KINDS["fault.close"].missing({"fault": "f"}) == ["outcome"]
+    assert all(model.missing(dict.fromkeys(model.required())) == [] for model in KINDS.values())

@@ -1,0 +1,191 @@
+"""Turns the models of ``record.kinds`` into JSON data and back. Neither direction ever raises.
+
+A model is a plain dataclass, so making one checks nothing: a run that has broken something must reach its heal. Reading
+checks every field against its annotation with pydantic, and converts nothing: 5 stays 5, and "5" is no number.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import MISSING, Field, dataclass, field, fields
+from functools import cache
+from types import NoneType, UnionType
+from typing import (
+    Annotated,
+    Any,
+    Final,
+    Self,
+    TypeVar,
+    Union,
+    dataclass_transform,
+    get_args,
+    get_origin,
+    get_type_hints,
+)
+
+from pydantic_core import CoreSchema, SchemaValidator, ValidationError
+from pydantic_core import core_schema as schema
+
+from pytest_pveha.terms.finding import Finding
+
+T = TypeVar("T")
+
+Later = Annotated[T, "later"]
+"""A field that is always written, but that the lines of earlier versions may lack."""
+Omitted = Annotated[T, "omitted"]
+"""A field that is only written if it differs from its default."""
+Word = Annotated[str, "word"]
+"""A text for which an extension may write any value. True and False read as yes and no."""
+
+_WHOLE: Final = schema.int_schema(strict=True, gt=-(1 << 63), lt=1 << 63)
+_NUMBER: Final = schema.union_schema(
+    [schema.int_schema(strict=True, gt=-(10**18), lt=10**18), schema.float_schema(strict=True, gt=-1e18, lt=1e18)],
+    mode="left_to_right",
+)
+_TEXT: Final = schema.is_instance_schema(str)
+_SIMPLE: Final[Mapping[object, CoreSchema]] = {
+    int: _WHOLE,
+    float: _NUMBER,
+    str: _TEXT,
+    bool: schema.bool_schema(strict=True),
+    Any: schema.any_schema(),
+}
+
+
+@dataclass_transform(frozen_default=True, field_specifiers=(field,))
+def model(cls: type[T]) -> type[T]:
+    """Make the class a model. Each field needs a default, which a reader gets if the value is missing or damaged."""
+    return dataclass(frozen=True, slots=True)(cls)
+
+
+class Shape:
+    """A JSON object in the journal. Unknown keys are ignored. A field ``as_`` has the key ``as``."""
+
+    __slots__ = ()
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the object as the journal has it."""
+        return {
+            key.name: _plain(value)
+            for key in _keys(type(self))
+            for value in [getattr(self, key.field.name)]
+            if not (key.mark == "omitted" and _is_default(value, key.field.default))
+        }
+
+    @classmethod
+    def from_json(cls, data: dict[str, Any]) -> Self:
+        """Return what can be read. A damaged field gets its default, and a damaged item of a list is left out."""
+        read: Self = _validator(cls.model_for(data), salvage=True).validate_python(data)
+        return read
+
+    @classmethod
+    def intact(cls, data: dict[str, Any]) -> Self | None:
+        """Return the object; None if a number, flag or collection is damaged. A damaged text reads as empty."""
+        try:
+            read: Self = _validator(cls.model_for(data), salvage=False).validate_python(data)
+        except ValidationError:
+            return None
+        return read
+
+    @classmethod
+    def model_for(cls, data: Mapping[str, Any]) -> type[Shape]:
+        """Return the model that reads this data: this one, or one that extends it."""
+        del data
+        return cls
+
+    @classmethod
+    def required(cls) -> frozenset[str]:
+        """Return the keys that every version has written."""
+        return _required(cls)
+
+
+@dataclass(frozen=True, slots=True)
+class _Key:
+    name: str
+    field: Field[Any]
+    hint: Any
+    mark: str
+
+
+@cache
+def _keys(cls: Any) -> tuple[_Key, ...]:
+    hints = get_type_hints(cls, include_extras=True)
+    return tuple(_Key(one.name.removesuffix("_"), one, hints[one.name], _mark(hints[one.name])) for one in fields(cls))
+
+
+def _mark(hint: Any) -> str:
+    return str(get_args(hint)[-1]) if get_origin(hint) is Annotated else ""
+
+
+@cache
+def _required(cls: Any) -> frozenset[str]:
+    return frozenset(key.name for key in _keys(cls) if key.mark not in ("later", "omitted"))
+
+
+def _is_default(value: object, default: object) -> bool:
+    return value == default or (default == () and value == [])
+
+
+def _plain(value: object) -> object:
+    if isinstance(value, Shape | Finding):
+        return value.to_json()
+    if isinstance(value, list | tuple):
+        return [_plain(item) for item in value]
+    if isinstance(value, dict):
+        return {key: _plain(item) for key, item in value.items()}
+    return value
+
+
+@cache
+def _validator(cls: Any, *, salvage: bool) -> SchemaValidator:
+    return SchemaValidator(_schema(cls, salvage))
+
+
+def _schema(hint: Any, salvage: bool) -> CoreSchema:
+    origin, parts = get_origin(hint), get_args(hint)
+    if origin is Annotated:
+        if parts[-1] == "word":
+            return schema.union_schema([_TEXT, schema.no_info_plain_validator_function(_word)], mode="left_to_right")
+        return _schema(parts[0], salvage)
+    if origin in (Union, UnionType):
+        (some,) = (part for part in parts if part is not NoneType)
+        return schema.nullable_schema(_schema(some, salvage))
+    if origin is Sequence:
+        item = _schema(parts[0], salvage)
+        return schema.list_schema(schema.with_default_schema(item, on_error="omit") if salvage else item, strict=True)
+    if origin is Mapping:
+        return schema.dict_schema(_TEXT, _value(parts[1], salvage), strict=True)
+    if origin is tuple:
+        return schema.tuple_schema([_schema(part, salvage) for part in parts])
+    return _SIMPLE.get(hint) or _of_class(hint, salvage)
+
+
+def _value(hint: Any, salvage: bool) -> CoreSchema:
+    """Return the schema of a mapping's values. A damaged one keeps its key, which may name a guest to be judged."""
+    if hint is Any or not (salvage or hint is str):
+        return _schema(hint, salvage)
+    return schema.with_default_schema(_schema(hint, salvage), default=hint(), on_error="default")
+
+
+def _of_class(cls: Any, salvage: bool) -> CoreSchema:
+    if cls is Finding:
+        return schema.no_info_after_validator_function(Finding.from_json, schema.dict_schema(strict=True))
+    if issubclass(cls, tuple):  # a named tuple, stored as a list that may lack the fields with defaults
+        parts = [_schema(hint, salvage) for hint in get_type_hints(cls).values()]
+        rows = [schema.tuple_schema(parts), schema.tuple_schema(parts[: len(parts) - len(cls._field_defaults)])]  # type: ignore[attr-defined]
+        return schema.no_info_after_validator_function(lambda row: cls(*row), schema.union_schema([*rows]))
+    keys = _keys(cls)
+    arguments = schema.dataclass_args_schema(cls.__name__, [_field(key, salvage) for key in keys])
+    return schema.dataclass_schema(cls, arguments, [key.field.name for key in keys], slots=True, frozen=True)
+
+
+def _field(key: _Key, salvage: bool) -> schema.DataclassField:
+    inner, make = _schema(key.hint, salvage), key.field.default_factory
+    is_text = inner in (_TEXT, schema.nullable_schema(_TEXT))
+    default: dict[str, Any] = {"default": key.field.default} if make is MISSING else {"default_factory": make}
+    filled = schema.with_default_schema(inner, on_error="default" if salvage or is_text else "raise", **default)
+    return schema.dataclass_field(key.field.name, filled, kw_only=True, validation_alias=key.name)
+
+
+def _word(value: object) -> str:
+    return ("yes" if value else "no") if isinstance(value, bool) else str(value)
