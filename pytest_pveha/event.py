@@ -62,7 +62,7 @@ def _happen(kind: Event, play: Callable[..., Any], request: pytest.FixtureReques
     """
     run, now = open_run(request.config), happening(request)
     assert now is not None
-    run.journal.write("event", {"event": now.id})
+    run.journal.name_event(now.id)
     if not now.begun:
         now.begun = True
         with run.happening(now, kind):

@@ -16,6 +16,7 @@ from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.planning.answer import PreflightAnswer, answer_to
 from pytest_pveha.readiness.backups import protected
+from pytest_pveha.terms.guest_id import GuestId
 
 FULL = 0.9
 """Share of a datastore from which backups may soon fail: garbage collection itself needs space."""
@@ -147,7 +148,7 @@ def _tiers(observer: Observer, backups: Backups, pbs: Pbs) -> Iterator[Preflight
 def _wrong(sid: str, snapshot: PbsSnapshot | None, now: float, max_age: float, owner: str) -> Iterator[str]:
     """Yield each problem of the guest's newest backup, with its solution."""
     if snapshot is None:
-        number = sid.partition(":")[2]
+        number = GuestId.of(sid).number
         yield f"{sid} has no backup; add it to a backup job, or start one now: vzdump {number} --storage STORAGE"
         return
     if (age := now - snapshot.taken) > max_age:

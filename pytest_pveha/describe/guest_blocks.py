@@ -15,6 +15,7 @@ from pytest_pveha.errors import PvehaError, SiteError
 from pytest_pveha.handles.cluster import Rules
 from pytest_pveha.handles.json_reply import JsonObject, some_rows
 from pytest_pveha.handles.services import reported
+from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.wire.ping import pinged
 from pytest_pveha.wire.pve_api import api_path
 
@@ -72,7 +73,7 @@ def _addresses(source: Source, sid: str) -> frozenset[str]:
 
 def _cards(source: Source, sid: str) -> list[JsonObject]:
     """Return the network cards that a running guest reports."""
-    kind, _, number = sid.partition(":")
+    kind, number = GuestId.of(sid)
     below = ("qemu", number, "agent", "network-get-interfaces") if kind == "vm" else ("lxc", number, "interfaces")
     path = api_path("nodes", source.guests[sid].node, *below)
     reply = source.api.get(path, deadline=source.deadline()).value
@@ -85,7 +86,7 @@ def _first_v4(address: str) -> tuple[int, str]:
 
 def _tier(source: Source, draft: Draft, sid: str) -> None:
     disks = source.disks_of(sid)
-    copied = any(job.vmid == int(sid.partition(":")[2]) for job in source.jobs.values())
+    copied = any(job.vmid == GuestId.of(sid).vmid for job in source.jobs.values())
     if copied and not all(disk.shared for disk in disks):
         draft.put("guests", sid, "tier", value=SILVER, guess="its disks are replicated, not shared")
         minutes = draft.get("replication", "max_age") or "30 min"
@@ -125,9 +126,9 @@ def _echoes(source: Source, address: str) -> bool:
 
 def _agent_answers(source: Source, sid: str) -> bool:
     """Return whether a VM's guest agent answers. A container needs none."""
-    if sid.startswith("ct:"):
+    if GuestId.of(sid).is_container:
         return True
-    path = api_path("nodes", source.guests[sid].node, "qemu", sid.partition(":")[2], "agent", "ping")
+    path = api_path("nodes", source.guests[sid].node, "qemu", GuestId.of(sid).number, "agent", "ping")
     try:
         source.api.query(path, deadline=source.deadline())
     except SiteError:

@@ -16,6 +16,7 @@ from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ha_rules import avoids
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.storages import Defined
+from pytest_pveha.terms.guest_id import GuestId
 
 _TYPES = {
     "rbd": "rbd",
@@ -168,7 +169,7 @@ def _priorities(nodes: str) -> dict[str, int]:
 def _replication(source: Source, guests: list[dict[str, Any]], storages: Mapping[str, Any]) -> list[dict[str, Any]]:
     """Return the jobs of guests on ZFS."""
     on_zfs = {
-        guest["id"].partition(":")[2]: guest["id"]
+        GuestId.of(guest["id"]).number: guest["id"]
         for guest in guests
         if storages.get(guest.get("storage", ""), {}).get("type") == "zfs"
     }

@@ -17,6 +17,7 @@ from pytest_pveha.handles.json_reply import JsonObject, an_object
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.replication import Job, Replication
 from pytest_pveha.handles.storages import Defined, Storages
+from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.wire.pve_api import PveApi
 
 T = TypeVar("T")
@@ -59,7 +60,7 @@ class Source:
     @cached_property
     def guests(self) -> Mapping[str, GuestRow]:
         """Every guest of the cluster except templates, by number."""
-        rows = sorted(self.cluster.guests(self.deadline()).items(), key=lambda pair: int(pair[0].partition(":")[2]))
+        rows = sorted(self.cluster.guests(self.deadline()).items(), key=lambda pair: GuestId.of(pair[0]).vmid)
         return {sid: row for sid, row in rows if not row.template}
 
     @cached_property

@@ -15,6 +15,7 @@ from pytest_pveha.handles.json_reply import JsonObject, some_rows
 from pytest_pveha.handles.replication import Replication
 from pytest_pveha.handles.storages import HOLDS_GUESTS, SERVED, Defined
 from pytest_pveha.inventory.storage import Backup
+from pytest_pveha.terms.guest_id import GuestId
 
 _ROOMS = ("room", "datacenter", "rack")
 """Buckets of Ceph's CRUSH map that are failure domains above hosts, in the order to look for them."""
@@ -69,7 +70,7 @@ def backup(source: Source, draft: Draft) -> None:
         else:
             return
         if (onto := _for_copies(source)) is not None:
-            numbers = {int(sid.partition(":")[2]) for sid in source.guests}
+            numbers = {GuestId.of(sid).vmid for sid in source.guests}
             first = next(
                 first for first in range(9000, 10**9, _COPIES) if numbers.isdisjoint(range(first, first + _COPIES))
             )
@@ -108,14 +109,14 @@ def _server(row: JsonObject) -> str:
 def _for_copies(source: Source) -> Defined | None:
     """Return the storage that most disks of HA guests are on; if possible one that takes all kinds of these guests."""
     disks = [storage for sid in source.tested() for storage in source.disks_of(sid) if storage.content & HOLDS_GUESTS]
-    needed = {"images" if sid.startswith("vm:") else "rootdir" for sid in source.tested()}
+    needed = {"images" if GuestId.of(sid).is_vm else "rootdir" for sid in source.tested()}
     return max(disks, key=lambda storage: (needed <= storage.content, disks.count(storage)), default=None)
 
 
 def replication(source: Source, draft: Draft) -> None:
     """Describe the replication of HA guests by their jobs' schedules."""
     with draft.reading("replication"):
-        tested = {int(sid.partition(":")[2]) for sid in source.tested()}
+        tested = {GuestId.of(sid).vmid for sid in source.tested()}
         jobs = [job for job in source.jobs.values() if job.vmid in tested]
         if not jobs:
             return

@@ -24,6 +24,8 @@ from pytest_pveha.inventory.storage import Restore
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.copies import Original, RestoredCopy, age, original
 from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.record.kinds import BackupLine, Note
+from pytest_pveha.terms.guest_id import GuestId
 
 EARLIER = 5
 """Seconds before the plan from which on tasks count as the fault's own, because clocks differ."""
@@ -85,7 +87,7 @@ class GuestRestored(Fault):
 
     @property
     def reach(self) -> Reach:
-        number, original = (sid.partition(":")[2] for sid in (self.copy, self.sid))
+        number, original = (GuestId.of(sid).number for sid in (self.copy, self.sid))
         needed = {
             (f"/vms/{number}", "VM.Allocate"),
             (f"/vms/{number}", "VM.Config.Network"),
@@ -124,7 +126,7 @@ class GuestRestored(Fault):
         upid = observer.site.copies.restore(
             self.copy, self.node, backup, self.storage, dict(self.settings), deadline, live=self.live
         )
-        observer.write("note", {"text": f"{self.copy} is restored by {upid}"})
+        Note(f"{self.copy} is restored by {upid}").write_to(observer.write)
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether the node's cluster file system has a configuration for the copy."""
@@ -232,7 +234,7 @@ class GuestRestored(Fault):
 
 
 def _number(sid: str) -> int:
-    return int(sid.partition(":")[2])
+    return GuestId.of(sid).vmid
 
 
 @verb
@@ -309,7 +311,7 @@ def planned(observer: Observer, choice: Choice, tag: str, *, live: bool) -> Gues
             would start it before it is isolated.
     """
     site, settings = observer.site, choice.contents.settings
-    if choice.copy_sid.startswith("vm:") and (kept := kept_volumes(settings, choice.contents.saved)):
+    if GuestId.of(choice.copy_sid).is_vm and (kept := kept_volumes(settings, choice.contents.saved)):
         raise PreflightRefused(
             f"the backup of {choice.guest.sid} is not restored, because Proxmox VE would leave the original's volume "
             f"in the copy: {'; '.join(kept)}. Correct or remove that drive, and back up again"
@@ -365,12 +367,12 @@ def _vacant(observer: Observer, backups: Backups, terms: Restore, node: str) -> 
                     return True
             except SiteError as error:
                 elsewhere.remove((storage, name))
-                observer.write("note", {"text": f"the volumes of storage {storage} on {name} are unknown: {error}"})
+                Note(f"the volumes of storage {storage} on {name} are unknown: {error}").write_to(observer.write)
         return False
 
     first, last = terms.ids
     for number in range(first, last + 1):
-        if number not in used and site.copies.free(number, deadline(READ)) and not owns_volume(f"vm:{number}"):
+        if number not in used and site.copies.free(number, deadline(READ)) and not owns_volume(str(GuestId.vm(number))):
             return number
     return None
 
@@ -388,18 +390,11 @@ def _newest(observer: Observer, backups: Backups, guest: Guest, node: str) -> Ba
     backups_of_guest = backups.of(guest.sid, node, observer.site.clock.deadline(READ))
     if not backups_of_guest:
         raise PreflightRefused(f"there is no backup of {guest.sid} on {backups.block.storage}; nothing can be restored")
-    low, high = age(observer, backups_of_guest[0])
-    data = {
-        "guest": guest.sid,
-        "volume": backups_of_guest[0].volume,
-        "taken": backups_of_guest[0].taken,
-        "least": low,
-        "most": high,
-    }
-    observer.write(
-        "backup", {**data, "size": backups_of_guest[0].size, "verification": backups_of_guest[0].verification}
-    )
-    return backups_of_guest[0]
+    newest = backups_of_guest[0]
+    least, most = age(observer, newest)
+    line = BackupLine(guest.sid, newest.volume, newest.taken, least, most, newest.size, newest.verification)
+    line.write_to(observer.write)
+    return newest
 
 
 def _contents(observer: Observer, backups: Backups, backup: Backup, node: str) -> Contents:

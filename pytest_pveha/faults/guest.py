@@ -22,6 +22,7 @@ from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.ha import HaRefusals
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.reachable import answering
+from pytest_pveha.terms.guest_id import GuestId
 
 HA_TAKES = 60.0
 """Seconds within which HA restarts a dead guest: an LRM checks every ten, and a start takes some."""
@@ -55,7 +56,7 @@ class GuestKilled(Fault):
         return _only(self.sid)
 
     def causes(self) -> News:
-        return News(anywhere=("container-killed",), most=1) if self.sid.startswith("ct:") else self.news
+        return News(anywhere=("container-killed",), most=1) if GuestId.of(self.sid).is_container else self.news
 
     def preflight(self, observer: Observer) -> None:
         _started_there(observer, self.sid, self.node)

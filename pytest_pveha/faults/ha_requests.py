@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.record.kinds import Note
 
 
 def request(observer: Observer, sid: str, state: str) -> None:
     """Ask HA to set the service to ``started``, ``stopped`` or ``disabled``."""
     observer.requested.add(sid)
-    observer.write("note", {"text": f"HA is asked to have {sid} {state}", "requested": [sid]})
+    Note(f"HA is asked to have {sid} {state}", requested=[sid]).write_to(observer.write)
     observer.site.cluster.request(sid, state, observer.site.clock.deadline(READ))

@@ -11,6 +11,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import ShellLine, all_of, piped, quote
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.terms.guest_id import GuestId
 
 ASKING = 30.0
 """Seconds for a request to the master: ha-manager waits up to 10 s for HA's lock before it writes the request
@@ -121,7 +122,9 @@ def maintenance(faults: Faults, node: Node, *, at_most: str = "45 min") -> Broke
     """Keep the node in maintenance."""
     site = faults.run.site
     services = site.cluster.manager(site.clock.deadline(READ)).services
-    falling = tuple(sorted(sid for sid, row in services.items() if row.node == node.name and sid.startswith("ct:")))
+    falling = tuple(
+        sorted(sid for sid, row in services.items() if row.node == node.name and GuestId.of(sid).is_container)
+    )
     return in_force(faults, Maintenance(node.name, falling), [node.name], at_most)
 
 

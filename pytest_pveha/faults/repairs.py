@@ -9,11 +9,12 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.observe.watchers.cluster_tasks import first_failure
+from pytest_pveha.record.kinds import Note
 
 
 def note_repair(observer: Observer, text: str) -> None:
     """Write what was put right. Call it afterwards: reports list the text as done."""
-    observer.write("note", {"text": text, "repaired": True})
+    Note(text, repaired=True).write_to(observer.write)
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,6 +8,7 @@ from pytest_pveha.faults.safety.objections.ourselves import lacking
 from pytest_pveha.handles import restore_rights
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.observer import READ
+from pytest_pveha.terms.guest_id import GuestId
 
 
 def not_restorable(site: Site, settings: Mapping[str, str], copy: str, storage: str, inside: str) -> str:
@@ -22,7 +23,7 @@ def not_restorable(site: Site, settings: Mapping[str, str], copy: str, storage: 
             f"a node (`qmrestore`, `pct restore`), or map the device to the cluster (Datacenter, Resource Mappings)"
         )
     needed = restore_rights.rights(settings, copy, storage)
-    if copy.startswith("vm:"):
+    if GuestId.of(copy).is_vm:
         needed |= {(f"/vms/{copy.partition(':')[2]}", inside)}
     held = {
         path: site.cluster.privileges(path, site.clock.deadline(READ)) for path in sorted({path for path, _ in needed})

@@ -19,6 +19,7 @@ from pytest_pveha.errors import ProtocolError, Unreachable, UsageError
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.json_reply import an_object
 from pytest_pveha.handles.shell import into, quote
+from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.wire.pve_api import PveApi, Reply, api_path
 from pytest_pveha.wire.ssh import CommandResult, killed_after
 
@@ -91,7 +92,7 @@ class AgentAway(ProtocolError):
 
 def inside(sid: str, node: str, api: PveApi, nodes: Nodes) -> Inside:
     """Return how to run programs in that guest while it is on that node."""
-    return Agent(sid, node, api) if sid.startswith("vm:") else Container(sid, node, nodes)
+    return Agent(sid, node, api) if GuestId.of(sid).is_vm else Container(sid, node, nodes)
 
 
 class Agent:
@@ -189,7 +190,7 @@ class Agent:
         self._post("file-write", deadline, file=path, content=text, encode=False)
 
     def _path(self, *below: str) -> str:
-        return api_path("nodes", self.node, "qemu", self.sid.partition(":")[2], "agent", *below)
+        return api_path("nodes", self.node, "qemu", GuestId.of(self.sid).number, "agent", *below)
 
     def _get(self, what: str, deadline: Deadline, **params: Any) -> Reply:
         try:
@@ -248,7 +249,7 @@ class Container:
         return self._result(ssh.run(line, deadline=deadline, acts=not reads, input=input.encode()))
 
     def _attached(self, *words: str) -> tuple[str, ...]:
-        return "lxc-attach", "-n", self.sid.partition(":")[2], "--keep-env", "--", *words
+        return "lxc-attach", "-n", GuestId.of(self.sid).number, "--keep-env", "--", *words
 
     def _still_runs(self, words: tuple[str, ...], deadline: Deadline) -> bool:
         line = quote("pgrep", "-f", f"^{' '.join(words)}$")

@@ -18,6 +18,7 @@ from pytest_pveha.handles import access
 from pytest_pveha.handles.json_reply import JsonObject, an_object, kind, some_rows
 from pytest_pveha.handles.node import Node
 from pytest_pveha.inventory.storage import Backup as Block
+from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.wire.pve_api import PveApi, api_path
 
 KEYS = "/etc/pve/priv/storage"
@@ -173,7 +174,7 @@ class Backups:
 
         AuthRefused if the list is empty and our token might not see them.
         """
-        path, number = api_path("nodes", node, "storage", storage, "content"), sid.partition(":")[2]
+        path, number = api_path("nodes", node, "storage", storage, "content"), GuestId.of(sid).number
         rows = some_rows(self._api.get(path, deadline=deadline, vmid=number).value, f"GET {path}")
         mine = [row for row in rows if row.count("vmid", 0) == int(number)]
         sizes = {row.word("volid"): row.count("size", 0) for row in mine if row.values.get("content") != "backup"}

@@ -11,6 +11,7 @@ import re
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.node import Node
+from pytest_pveha.terms.guest_id import GuestId
 
 _LINK = re.compile(
     r"^\d+: (?P<name>[^:@\s]+)(?:@\S+)?: <(?P<flags>[^>]*)>(?:.*? master (?P<master>\S+))?", re.MULTILINE
@@ -21,7 +22,7 @@ _GUESTS_END = re.compile(r"(?:tap|veth)\d+i\d+|fwpr\d+p\d+")
 
 def pid(node: Node, sid: str, deadline: Deadline) -> int:
     """Return the process that ends with the guest: QEMU, or the container's init. ProtocolError if it isn't running."""
-    kind, vmid = sid.split(":")
+    kind, vmid = GuestId.of(sid)
     if kind == "vm":
         number = node.command(deadline, "cat", f"/run/qemu-server/{vmid}.pid")
     else:  # killing the monitor would leave the container running
@@ -33,7 +34,7 @@ def pid(node: Node, sid: str, deadline: Deadline) -> int:
 
 def cards(node: Node, sid: str, deadline: Deadline) -> dict[str, bool]:
     """Return whether each of the guest's network cards is up, by the name of its end on the node."""
-    kind, number = sid.split(":")
+    kind, number = GuestId.of(sid)
     own = re.compile(rf"{'tap' if kind == 'vm' else 'veth'}{number}i\d+")
     return {name: up for name, up in _links(node, deadline).items() if own.fullmatch(name)}
 

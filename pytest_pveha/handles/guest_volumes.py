@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.handles.node import Node
+from pytest_pveha.terms.guest_id import GuestId
 
 _SECTION = re.compile(r"\[(?:special:)?(.+)\]")
 _DRIVE = re.compile(r"((?:scsi|virtio|sata|ide|mp|unused)\d+|efidisk0|tpmstate0|rootfs|vmstate): *([^,\s]+)(.*)")
@@ -43,7 +44,7 @@ class Volume:
 
 def volumes(node: Node, sid: str, deadline: Deadline) -> list[Volume]:
     """Return every volume of a guest whose configuration is on that node. Empty CD drives are left out."""
-    kind, number = sid.split(":")
+    kind, number = GuestId.of(sid)
     folder = "qemu-server" if kind == "vm" else "lxc"
     return parse(node.command(deadline, "cat", f"/etc/pve/nodes/{node.name}/{folder}/{number}.conf"))
 

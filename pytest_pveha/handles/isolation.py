@@ -8,6 +8,8 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable, Mapping
 
+from pytest_pveha.terms.guest_id import GuestId
+
 _CARD = re.compile(r"net\d+")
 _MAC = r"(?:[0-9A-Fa-f]{2}:){5}[0-9A-Fa-f]{2}"
 _ADDRESS = re.compile(rf"(?:hw|mac)addr={_MAC}|(?P<model>[a-z0-9-]+)={_MAC}")
@@ -68,7 +70,7 @@ def foreign_volumes(settings: Mapping[str, str], sid: str) -> dict[str, str]:
     return {
         key: volume
         for key, (volume, _) in _drives(settings).items()
-        if (owner := _OWNER.fullmatch(volume)) is None or owner["number"] != sid.partition(":")[2]
+        if (owner := _OWNER.fullmatch(volume)) is None or owner["number"] != GuestId.of(sid).number
     }
 
 

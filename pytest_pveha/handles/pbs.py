@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.json_reply import JsonObject, an_object, some_rows
+from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.wire.pve_api import PveApi, api_path
 
 AUDIT = "Datastore.Audit"
@@ -94,7 +95,7 @@ class Pbs:
         """
         path, params = self._path("snapshots"), {"ns": self.namespace} if self.namespace else {}
         if sid is not None:
-            kind, _, number = sid.partition(":")
+            kind, number = GuestId.of(sid)
             params |= {"backup-type": kind, "backup-id": number}
         try:
             reply = self._api.get(path, deadline=deadline, **params).value

@@ -17,6 +17,7 @@ from contextlib import suppress
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.node import Node
+from pytest_pveha.terms.guest_id import GuestId
 
 _BY_THE_GUEST = re.compile(r".*/qm cleanup (\d+) 1 1")
 _UNIT_ENDED = re.compile(r"pve-container@(\d+)\.service: Deactivated successfully\.")
@@ -56,5 +57,5 @@ def power_offs(node: Node, since: float, deadline: Deadline) -> list[tuple[str, 
 def powered_off(sid: str, node: Node, since: float, deadline: Deadline) -> bool:
     """Return whether the guest is known to have powered itself off on that node since then."""
     with suppress(SiteError):
-        return any(vmid == sid.partition(":")[2] for vmid, _ in power_offs(node, since, deadline))
+        return any(vmid == GuestId.of(sid).number for vmid, _ in power_offs(node, since, deadline))
     return False

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from types import MappingProxyType
-from typing import Any
 
 from pytest_pveha.clock import SECOND, Instant
 from pytest_pveha.handles.guest import Guest, Guests
 from pytest_pveha.handles.node import ClockOffset
 from pytest_pveha.handles.replication import ReplicaSnapshot, Status
+from pytest_pveha.terms.guest_id import GuestId
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +69,7 @@ class Replicas(Guests):
 
     def before(self, snapshots: Iterable[ReplicaSnapshot], moment: int) -> tuple[ReplicaSnapshot, ...]:
         """Return the snapshots that may have been made before that moment (mono ns)."""
-        known = {int(sid.partition(":")[2]): sid for sid in self.reports}
+        known = {GuestId.of(sid).vmid: sid for sid in self.reports}
         return tuple(
             snapshot
             for snapshot in snapshots
@@ -86,11 +86,7 @@ class Replicas(Guests):
         error = round(clock.error * SECOND)
         return ours - error, ours + SECOND + error
 
-    def note(
-        self, write: Callable[[str, dict[str, Any]], object], sid: str, node: str, snapshot: ReplicaSnapshot
-    ) -> None:
-        """Write to the journal which copy the guest started from, and the bounds (mono ns) of its data's age."""
+    def origin(self, sid: str, snapshot: ReplicaSnapshot) -> tuple[int, int, str]:
+        """Return between which moments (mono ns) the snapshot was made, and how we know that."""
         low, high = self._bounds(sid, snapshot)
-        what = {"what": f"replica/{sid}@{node}", "old": str(self.last_sync(sid, node)), "new": str(snapshot.epoch)}
-        source = f"{snapshot.volume} by the clock of {self.reports[sid].home}"
-        write("seen", {**what, "low": low, "high": high, "source": source})
+        return low, high, f"{snapshot.volume} by the clock of {self.reports[sid].home}"

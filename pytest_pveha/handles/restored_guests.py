@@ -25,6 +25,7 @@ from pytest_pveha.handles.backups import Backup
 from pytest_pveha.handles.json_reply import JsonObject, an_object, kind, some_rows
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import ShellLine, all_of, piped, quote, whatever_comes
+from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.wire.pve_api import PveApi, api_path
 
 _ABSENT = "does not exist"
@@ -118,7 +119,7 @@ class RestoredGuests:
 
         By default only ours. Healing may use another token than the run did, and then names the run's ``user``.
         """
-        path, number = api_path("nodes", node, "tasks"), sid.partition(":")[2]
+        path, number = api_path("nodes", node, "tasks"), GuestId.of(sid).number
         wanted: dict[str, Any] = {"vmid": number, "since": int(since), "source": "all", "limit": 50}
         rows = some_rows(self._api.get(path, deadline=deadline, **wanted).value, f"GET {path}")
         tasks = [_task(row) for row in rows if row.word("upid").endswith(_end_of_upid(sid, user or self.user))]
@@ -143,7 +144,7 @@ class RestoredGuests:
         *, live: bool = False,
     ) -> str:  # fmt: skip
         """Start a restore to that number; return the task. Without ``force``, so it can't overwrite a guest."""
-        number, vm = sid.partition(":")[2], sid.startswith("vm:")
+        number, vm = GuestId.of(sid).number, GuestId.of(sid).is_vm
         path = api_path("nodes", node, "qemu" if vm else "lxc")
         params: dict[str, Any] = {"vmid": number, "storage": storage, "start": live, **settings}
         # with ``unique``, a container gets the backup's NICs instead of ours, links up (pve-container 6.1.10,
@@ -154,7 +155,7 @@ class RestoredGuests:
 
     def drop(self, sid: str, node: Node, keys: tuple[str, ...], deadline: Deadline) -> None:
         """Delete these keys from its configuration, on its node, because only root may delete some of them."""
-        node.act(deadline, _tool(sid), "set", sid.partition(":")[2], "--delete", ",".join(keys))
+        node.act(deadline, _tool(sid), "set", GuestId.of(sid).number, "--delete", ",".join(keys))
 
     def start(self, sid: str, node: str, deadline: Deadline) -> str:
         """Start the guest; return the task."""
@@ -188,7 +189,7 @@ class RestoredGuests:
 
     def unlock(self, sid: str, node: Node, deadline: Deadline) -> None:
         """Remove the guest's lock, on its node, because only root may do that."""
-        node.act(deadline, _tool(sid), "unlock", sid.partition(":")[2])
+        node.act(deadline, _tool(sid), "unlock", GuestId.of(sid).number)
 
 
 def dead_man(sid: str, node: str, tag: str, user: str, since: int) -> tuple[ShellLine, ...]:
@@ -197,7 +198,7 @@ def dead_man(sid: str, node: str, tag: str, user: str, since: int) -> tuple[Shel
     They act only if our restore's task is listed, and the guest is either a stub locked by a restore or a copy with our
     tag. While a restore runs, PVE's own lock blocks them. Volumes that a killed restore left stay for ``pveha heal``.
     """
-    number, tool = sid.partition(":")[2], _tool(sid)
+    number, tool = GuestId.of(sid).number, _tool(sid)
     conf = config_file(sid, node)
     listed = quote(
         "pvenode", "task", "list", "--source", "all", "--vmid", number, "--typefilter", _restore(sid),
@@ -216,7 +217,7 @@ def dead_man(sid: str, node: str, tag: str, user: str, since: int) -> tuple[Shel
 
 def config_file(sid: str, node: str) -> str:
     """Return the path of that guest's configuration, which is the same on every node."""
-    folder = "qemu-server" if sid.startswith("vm:") else "lxc"
+    folder = "qemu-server" if GuestId.of(sid).is_vm else "lxc"
     return f"/etc/pve/nodes/{node}/{folder}/{sid.partition(':')[2]}.conf"
 
 
@@ -227,7 +228,7 @@ def _forgetting(keys: str, conf: str) -> tuple[str, ...]:
 
 def _restore(sid: str) -> str:
     """Return the type of the task that restores such a guest."""
-    return "qmrestore" if sid.startswith("vm:") else "vzrestore"
+    return "qmrestore" if GuestId.of(sid).is_vm else "vzrestore"
 
 
 def _end_of_upid(sid: str, user: str) -> str:
@@ -236,12 +237,12 @@ def _end_of_upid(sid: str, user: str) -> str:
 
 
 def _tool(sid: str) -> str:
-    return "qm" if sid.startswith("vm:") else "pct"
+    return "qm" if GuestId.of(sid).is_vm else "pct"
 
 
 def _path(sid: str, node: str, *below: str) -> str:
-    which, _, number = sid.partition(":")
-    return api_path("nodes", node, "qemu" if which == "vm" else "lxc", number, *below)
+    guest = GuestId.of(sid)
+    return api_path("nodes", node, guest.api_type, guest.number, *below)
 
 
 def _for_lxc(config: JsonObject) -> dict[str, str]:

@@ -32,6 +32,7 @@ from pytest_pveha.healing.heal_run import heal, run_id
 from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.record.healer import take
 from pytest_pveha.record.journal import Journal, read
+from pytest_pveha.record.kinds import FaultPlan, Note, RunOpen, SnapshotLine
 from pytest_pveha.record.lease import Lease
 from pytest_pveha.record.open_runs import OpenRuns, open_runs, state_home
 from pytest_pveha.record.operator_questions import Desk
@@ -282,13 +283,14 @@ def _rebuilt(declared: InventoryFile, site: Site, kept: Kept, by: str) -> Path:
     if path.exists():  # left by an earlier attempt; the nodes' present copies count
         path.rename(path.with_name(f"journal-{site.clock.now().utc}.jsonl"))
     with Journal(path, site.clock, by=by) as journal:
-        journal.write("run.open", {"run": kept.run, "site": declared.name, "simulated": declared.simulated})
+        # the nodes know no more than this about the run's opening
+        journal.write(RunOpen.KIND, {"run": kept.run, "site": declared.name, "simulated": declared.simulated})
         if "found" in kept.about:
             snapshot = kept.about["found"]
-            journal.write("snapshot", {"as": "found", "site": snapshot})
+            SnapshotLine("found", snapshot).write_to(journal.write)
             requested = snapshot.get("wanted") if isinstance(snapshot, dict) else None
             text = "what this run asked of HA is not known here, so whatever is asked for counts as its doing"
-            journal.write("note", {"text": text, "requested": sorted(requested or ())})
+            Note(text, requested=sorted(requested or ())).write_to(journal.write)
         for name, plan in sorted(kept.plans.items()):
-            journal.write("fault.plan", {**plan, "fault": name})
+            journal.write(FaultPlan.KIND, {**plan, "fault": name})
     return folder

@@ -18,7 +18,8 @@ from pytest_pveha.healing.site_as_found import accepted, heal_site
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.questions import Contact
 from pytest_pveha.observe.state.snapshot import Snapshot
-from pytest_pveha.record.journal import Journal, Line, read
+from pytest_pveha.record.journal import Journal, Line, of_kind, read
+from pytest_pveha.record.kinds import Note, RunOpen, SnapshotLine
 from pytest_pveha.record.open_runs import OpenFault, OpenRuns, open_faults
 from pytest_pveha.record.operator_questions import Desk
 
@@ -121,12 +122,12 @@ def _heal_all(
         before, rows = accepted(observer, before, within)
         for row in rows:
             tell(f"accepted: {row}")
-            observer.write("note", {"text": f"accepted by `pveha heal --accept`: {row}"})
+            Note(f"accepted by `pveha heal --accept`: {row}").write_to(observer.write)
     heal_site(observer, before, within)
     for name, fired in dead_men.clear().items():
         tell_fired(observer.write, name, fired)
     observer.questions.clear()
-    observer.write("note", {"text": "the site is as it was found again"})
+    Note("the site is as it was found again").write_to(observer.write)
 
 
 def _named(error: Exception) -> str:
@@ -136,8 +137,7 @@ def _named(error: Exception) -> str:
 
 def _refuse_another(run_dir: Path, site: Site, lines: list[Line]) -> None:
     """Raise HealFailed if this isn't the run's cluster. A cluster that doesn't answer is healed all the same."""
-    was = next((line.data.get("site") for line in lines if line.kind == "snapshot"), None)
-    name = was.get("cluster") if isinstance(was, dict) else None
+    name = next((snapshot.site.get("cluster") for _, snapshot in of_kind(lines, SnapshotLine)), None)
     try:
         now = site.cluster.membership(site.clock.deadline(READ)).cluster
     except SiteError:
@@ -151,8 +151,8 @@ def _refuse_another(run_dir: Path, site: Site, lines: list[Line]) -> None:
 
 def run_id(run_dir: Path, lines: list[Line]) -> str:
     """Return the run's id from its journal or, without one, its folder's name."""
-    opened = next((line.data.get("run") for line in lines if line.kind == "run.open"), None)
-    return str(opened or run_dir.name.rpartition("-")[2])
+    opened = next((opened.run for _, opened in of_kind(lines, RunOpen)), "")
+    return opened or run_dir.name.rpartition("-")[2]
 
 
 def by_danger(faults: list[OpenFault]) -> list[OpenFault]:
@@ -178,15 +178,14 @@ def _once(tell: Callable[[str], None]) -> Callable[[str, str], None]:
 
 def _requested(lines: list[Line]) -> set[str]:
     """Return the HA services that the run, or an earlier ``pveha heal``, asked HA to start, stop or disable."""
-    requests = [line.data.get("requested") for line in lines if line.kind == "note"]
-    return {str(sid) for sids in requests if isinstance(sids, list) for sid in sids}
+    return {sid for _, note in of_kind(lines, Note) for sid in note.requested or ()}
 
 
 def _site_as_found(lines: list[Line]) -> Snapshot | None:
-    for line in reversed(lines):  # a run records the site again if it changed before the first fault
-        if line.kind == "snapshot" and line.data.get("as") == "found":
+    for _, snapshot in of_kind(reversed(lines), SnapshotLine):  # a run records the site again if it has changed
+        if snapshot.as_ == "found":
             try:
-                return Snapshot.from_json(line.data["site"])
+                return Snapshot.from_json(dict(snapshot.site))
             except (KeyError, TypeError, ValueError, AttributeError) as error:
                 raise EvidenceError(f"the snapshot in the journal cannot be used: {error}") from error
     return None

@@ -11,6 +11,7 @@ from pytest_pveha.inventory.findings import meant
 from pytest_pveha.inventory.hardware import Node
 from pytest_pveha.inventory.model import Inventory
 from pytest_pveha.inventory.simulated import Simulator
+from pytest_pveha.terms.guest_id import GuestId
 
 Rule = Callable[[Inventory], Iterator[InventoryFinding]]
 
@@ -65,7 +66,11 @@ def unique_names(inventory: Inventory) -> Iterator[InventoryFinding]:
             if bmc.identity and (value := getattr(bmc.identity, key))
         )
     yield from _twice(
-        (("guests", index, "id"), guest.id.split(":")[1], f"guest number {guest.id.split(':')[1]} is used twice")
+        (
+            ("guests", index, "id"),
+            GuestId.of(guest.id).number,
+            f"guest number {GuestId.of(guest.id).number} is used twice",
+        )
         for index, guest in enumerate(inventory.guests)
     )
     yield from _twice(
@@ -384,7 +389,7 @@ def numbers_make_sense(inventory: Inventory) -> Iterator[InventoryFinding]:
                 f"{first} is greater than {last}; expected the first number, then the last",
             )
         for guest in inventory.guests:
-            if first <= int(guest.id.split(":")[1]) <= last:
+            if first <= GuestId.of(guest.id).vmid <= last:
                 yield InventoryFinding(
                     ("backup", "restore", "ids"), f"includes guest {guest.id}; expected numbers that no guest has"
                 )
@@ -397,14 +402,14 @@ def numbers_make_sense(inventory: Inventory) -> Iterator[InventoryFinding]:
         yield from _twice(
             (
                 ("simulator", "guests", index, "id"),
-                guest.id.split(":")[1],
-                f"guest number {guest.id.split(':')[1]} is used twice",
+                GuestId.of(guest.id).number,
+                f"guest number {GuestId.of(guest.id).number} is used twice",
             )
             for index, guest in enumerate(inventory.simulator.guests)
         )
-        kinds = {guest.id.split(":")[1]: guest.id for guest in inventory.guests}
+        kinds = {GuestId.of(guest.id).number: guest.id for guest in inventory.guests}
         for index, played in enumerate(inventory.simulator.guests):
-            declared = kinds.get(played.id.split(":")[1], played.id)
+            declared = kinds.get(GuestId.of(played.id).number, played.id)
             if declared != played.id:
                 yield InventoryFinding(
                     ("simulator", "guests", index, "id"), f"{played.id} is {declared} in guests; expected the same kind"

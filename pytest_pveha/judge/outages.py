@@ -13,6 +13,7 @@ from typing import Final
 from pytest_pveha.judge.intervals import touches
 from pytest_pveha.judge.records import SECOND, TestFacts, known
 from pytest_pveha.record.kinds import NEVER, Samples
+from pytest_pveha.terms.placement import seen_name
 
 NOTICED: Final = 5 * SECOND
 """An outage of this length (ns) is an interruption by itself. The suites allow less where nothing is to happen."""
@@ -165,7 +166,7 @@ def timing_probes(test: TestFacts, sid: str) -> dict[str, list[Samples]]:
 
 def _gone_unnoticed(test: TestFacts, sid: str, agent: str, served: Sequence[Sequence[Samples]]) -> bool:
     """Return whether the guest's process ended and its agent was silent for long, but no other probe failed."""
-    ends = [(seen.low, seen.high) for seen in test.told(f"runs/{sid}@") if seen.new == "gone"]
+    ends = [(seen.low, seen.high) for seen in test.told(seen_name("runs", sid)) if seen.new == "gone"]
     failed = [(run.first, run.last_end) for runs in served for run in runs if run.answer == "bad"]
     silent = [
         (outage.start_low or 0, outage.end_high or NEVER)

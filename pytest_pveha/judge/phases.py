@@ -13,6 +13,7 @@ from pytest_pveha.judge.measures.durations import recovery
 from pytest_pveha.judge.records import FaultRecord, TestFacts, strings
 from pytest_pveha.record.kinds import Seen
 from pytest_pveha.terms.expectations import WHOLE_QUORUM
+from pytest_pveha.terms.placement import Placement, node_in, seen_name
 
 NAMES: Final = (
     "fault", "membership lost", "node unknown", "fence", "acknowledged", "recovery", "start", "running", "agent",
@@ -157,17 +158,17 @@ def _moment(seen: Seen) -> _Moment:
 
 
 def _state(value: str) -> str:
-    return value.partition("@")[0]
+    return Placement.of(value).state
 
 
 def _was_on(seen: Seen, victims: Sequence[str]) -> bool:
     """Return whether the service was on a victim until then. Others may move later for other reasons."""
-    return (seen.old or "").partition("@")[2] in victims
+    return Placement.of(seen.old).node in victims
 
 
 def _placed(seen: Seen, victims: Sequence[str]) -> bool:
     """Return whether the HA manager gave the service to a node that is no victim."""
-    state, _, node = seen.new.partition("@")
+    state, node = Placement.of(seen.new)
     return state in ("started", "starting") and node not in ("", *victims)
 
 
@@ -184,10 +185,9 @@ def first_start(test: TestFacts, subject: str, begin: int, *victims: str) -> tup
     """
     aged: dict[str, Seen] = {}
     looked: dict[str, Seen] = {}
-    lines = [*test.told(f"process_start/{subject}@"), *test.told(f"process/{subject}@")]
+    lines = [*test.told(seen_name("process_start", subject)), *test.told(seen_name("process", subject))]
     for line in sorted(lines, key=lambda seen: (seen.high, seen.low)):
-        kind, _, rest = line.what.partition("/")
-        node = rest.partition("@")[2]
+        kind, node = line.what.partition("/")[0], node_in(line.what)
         if node in ("", *victims) or line.high < begin:
             continue
         if kind == "process_start":

@@ -18,6 +18,7 @@ from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import READ, Observer, View
 from pytest_pveha.observe.watchers.polling import EVERY, Turns
 from pytest_pveha.observe.watchers.streaks import Streaks
+from pytest_pveha.terms.placement import seen_name
 
 MON_TIMEOUT = 4.0
 """Seconds for an answer: a dead node must not delay the others."""
@@ -32,7 +33,7 @@ class MonWitness:
         self._observer = observer
         self._clock = observer.site.clock
         self._streaks = Streaks(observer.write, EVERY)
-        observer.afresh("mon@")
+        observer.afresh(seen_name("mon"))
         self._turns = Turns(observer, nodes, self._streaks, "mon:")
 
     def __call__(self, view: View) -> None:
@@ -47,7 +48,9 @@ class MonWitness:
     def _ask(self, node: Node) -> None:
         asked = self._clock.now()
         inside = shell.mon_in_quorum(node, self._clock.deadline(MON_TIMEOUT))
-        self._observer.note(f"mon@{node.name}", "in quorum" if inside else "out", asked, self._clock.now(), "ssh")
+        self._observer.note(
+            seen_name("mon", node=node.name), "in quorum" if inside else "out", asked, self._clock.now(), "ssh"
+        )
 
 
 @expectation(
@@ -85,7 +88,7 @@ def data_served(nodes: Nodes, mons: Nodes) -> Condition:
         if not mons:
             return yes(OUT_OF_SCOPE)
         observer.look()
-        teller = next((node for node in mons if observer.last(f"mon@{node.name}") == "in quorum"), None)
+        teller = next((node for node in mons if observer.last(seen_name("mon", node=node.name)) == "in quorum"), None)
         if teller is None:
             return cant_tell("no mon was seen in quorum")
         deadline = observer.site.clock.deadline

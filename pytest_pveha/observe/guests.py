@@ -9,6 +9,7 @@ from pytest_pveha.observe import ha
 from pytest_pveha.observe.answer import Answer, cant_tell, never, no, yes
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.terms.placement import Placement
 
 
 @expectation(
@@ -25,7 +26,7 @@ def runs_on(guest: Guest, node: Node) -> Condition:
 
     def ask(observer: Observer) -> Answer:
         answer = started.ask(observer)
-        state, _, at = (observer.last(f"service/{guest.sid}") or "").partition("@")
+        state, at = Placement.of(observer.last(f"service/{guest.sid}"))
         if answer.verdict != "no" or state != "started" or at == node.name or at not in observer.site.nodes.names:
             return answer
         reason = why.of(observer, observer.site.nodes[at], [guest.sid])

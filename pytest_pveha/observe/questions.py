@@ -10,6 +10,7 @@ from pytest_pveha.clock import SECOND, Clock
 from pytest_pveha.errors import PreflightRefused, SiteError
 from pytest_pveha.handles.rack_operator import RackOperator
 from pytest_pveha.record.journal import Write
+from pytest_pveha.record.kinds import AnswerLine, AskLine, Note
 from pytest_pveha.record.operator_questions import WORDS, Desk, Question, Said, Word, login
 
 COMES_UP = 300.0
@@ -85,7 +86,7 @@ class Questions:
                 f"no majority of the nodes takes down that {operator} is asked ({step}), so who heals from another "
                 f"machine would not know of it; nobody was asked. Repair SSH to the nodes, or make room in /var"
             )
-        self._write("ask", {"step": step, "text": text, "who": operator.who, "within": within})
+        AskLine(step, text, operator.who, within).write_to(self._write)
         now = self._clock.now().mono
         self._open[step] = now
         self._until = max(self._until, now + round((within + COMES_UP) * SECOND))
@@ -98,7 +99,7 @@ class Questions:
         try:
             operator.call(f"{words}\n", self._clock)
         except SiteError as error:
-            self._write("note", {"text": str(error)})
+            Note(str(error)).write_to(self._write)
             self._tell("", str(error))
 
     def said(self, step: str) -> Said | None:
@@ -118,8 +119,7 @@ class Questions:
             return None
         del self._open[step]
         self._keep(step)
-        data = {"step": step, "answer": said.word, "user": said.user, "way": way, "low": before, "high": now}
-        self._write("answer", data)
+        AnswerLine(step, said.word, said.user, way, before, now).write_to(self._write)
         return said
 
     def hear(self) -> None:

@@ -16,6 +16,9 @@ from pytest_pveha.observe import ha
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, each_of, expectation
 from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.record.kinds import Seen
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.placement import seen_name
 
 _SOON = 16 * 60
 """Seconds for which we wait for a job's own schedule. Jobs with Proxmox's default, ``*/15``, are never triggered."""
@@ -88,7 +91,7 @@ def started_from(replicas: Replicas) -> Condition:
             if where not in observer.site.nodes or where == replicas.homes[guest.sid]:
                 return no(f"{guest.sid} is not on another node yet")
             node = observer.site.nodes[where]
-            vmid = int(guest.sid.partition(":")[2])
+            vmid = GuestId.of(guest.sid).vmid
             every = replication.snapshots(node, observer.site.clock.deadline(READ))
             # a snapshot that was made since the fault is of the guest as it runs now
             snapshots = replication.newest(replicas.before(every, observer.incident.broken_at), vmid)
@@ -97,7 +100,8 @@ def started_from(replicas: Replicas) -> Condition:
             oldest = min(
                 snapshots.values(), key=lambda snapshot: snapshot.created
             )  # the guest is as old as its oldest disk
-            replicas.note(observer.write, guest.sid, where, oldest)
+            what, told = seen_name("replica", guest.sid, where), str(replicas.last_sync(guest.sid, where))
+            Seen(what, told, str(oldest.epoch), *replicas.origin(guest.sid, oldest)).write_to(observer.write)
             if jobs := replicas.reports[guest.sid].jobs:
                 lag = worst_lag(site, jobs, {where, *may.get(guest.sid, site.nodes.names)})
                 now = site.clock.now()
@@ -123,7 +127,7 @@ def turned_round(replicas: Replicas) -> Condition:
         wrong = []
         for guest in replicas:
             where, home = manager.services[guest.sid].node, replicas.homes[guest.sid]
-            vmid = int(guest.sid.partition(":")[2])
+            vmid = GuestId.of(guest.sid).vmid
             jobs = observer.site.replication.on(where, observer.site.clock.deadline(READ)).values()
             if not any(job.vmid == vmid and job.target == home for job in jobs):
                 wrong.append(f"{where} has no job that replicates {guest.sid} to {home}")
@@ -156,7 +160,7 @@ def synced(replicas: Replicas, *, trigger: bool = False) -> Condition:
             node = observer.site.nodes[manager.services[guest.sid].node]
             offset = node.clock_offset(observer.site.clock.deadline(READ)).offset
             since, now = first[0] + offset + 1, first[-1] + offset  # a job's times are whole seconds, rounded down
-            vmid = int(guest.sid.partition(":")[2])
+            vmid = GuestId.of(guest.sid).vmid
             jobs = observer.site.replication.on(node.name, observer.site.clock.deadline(READ)).values()
             mine = [job for job in jobs if job.vmid == vmid and not job.disabled]
             replicas.hear(guest.sid, node.name, mine)

@@ -16,6 +16,7 @@ from pytest_pveha.handles.layout import DEVICE, Ways
 from pytest_pveha.handles.link_latency import PING_TIMEOUT, Echoes, LinkLatency, echoes, latencies
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.record.kinds import Echo
 
 COUNT = 400
 """Echoes on each way. From 368 on, the 99th percentile has an upper bound with 95 % confidence (order statistics)."""
@@ -114,19 +115,16 @@ def measure(observer: Observer, ways: Ways) -> None:
 def _write(observer: Observer, asked: _Asked, own: LinkLatency | None, begin: Instant) -> None:
     layout, result = observer.site.layout, asked.echoes
     there = layout.device_room if asked.target == DEVICE else layout.room_of(asked.target)
-    observer.write(
-        "echo",
-        {
-            "source": asked.source,
-            "target": asked.target,
-            "address": asked.host,
-            "rooms": [layout.room_of(asked.source), there],
-            "sent": result.sent if result else 0,
-            "times": list(result.times) if result else [],
-            "before": (result.asked_at if result else begin).mono,
-            "after": (result.answered_at if result else begin).mono,
-            "ring_average": own.average if own else None,
-            "ring_longest": own.longest if own else None,
-            "saw": asked.trouble,
-        },
-    )
+    Echo(
+        source=asked.source,
+        target=asked.target,
+        address=asked.host,
+        rooms=[layout.room_of(asked.source), there],
+        sent=result.sent if result else 0,
+        times=list(result.times) if result else [],
+        before=(result.asked_at if result else begin).mono,
+        after=(result.answered_at if result else begin).mono,
+        ring_average=own.average if own else None,
+        ring_longest=own.longest if own else None,
+        saw=asked.trouble,
+    ).write_to(observer.write)

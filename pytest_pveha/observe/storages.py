@@ -11,6 +11,8 @@ from pytest_pveha.handles.storages import HOLDS_GUESTS
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.record.kinds import Seen
+from pytest_pveha.terms.guest_id import GuestId
 
 PATIENT = 60.0
 """Seconds for a node to list its storages: it waits for one silent server after the other (pve-storage, 10 s each)."""
@@ -86,13 +88,13 @@ def errors_read(guests: Guests) -> Condition:
         counts = []
         for guest in guests:
             service = manager.services.get(guest.sid)
-            if service is None or not guest.sid.startswith("vm:"):
+            if service is None or not GuestId.of(guest.sid).is_vm:
                 continue
             begin = observer.site.clock.now()
             failed = observer.site.cluster.failed_requests(guest.sid, service.node, observer.site.clock.deadline(READ))
             ended = observer.site.clock.now().mono
-            what = {"what": f"failed_requests/{guest.sid}", "old": None, "new": str(failed)}
-            observer.write("seen", {**what, "low": begin.mono, "high": ended, "source": "api, blockstat"})
+            seen = Seen(f"failed_requests/{guest.sid}", None, str(failed), begin.mono, ended, "api, blockstat")
+            seen.write_to(observer.write)
             counts.append(f"{guest.sid} {failed}")
         return yes(f"failed requests: {', '.join(counts) or 'no VM is concerned'}")
 

@@ -13,6 +13,7 @@ from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.ha import under_way
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.state.snapshot import Snapshot
+from pytest_pveha.terms.placement import Placement
 
 
 @expectation(
@@ -114,15 +115,15 @@ def home(guests: Guests, before: Snapshot) -> Condition:
         away = []
         for sid in guests.sids:
             row = view.manager.services.get(sid)
-            now = f"{row.state}@{row.node}" if row is not None else "absent"
+            now = str(Placement(row.state, row.node)) if row is not None else "absent"
             if now != before.services.get(sid, "absent"):
                 away.append(f"{sid} {now}")
         if away:
             return no(f"not as before: {', '.join(away)}")
         if moving := under_way(view.manager):
             return no(f"still on their way: {', '.join(moving)}")
-        homes = {sid: before.services[sid].partition("@")[2] for sid in guests.sids if sid in before.services}
-        started = {sid: name for sid, name in homes.items() if before.services[sid].startswith("started@")}
+        homes = {sid: Placement.of(before.services[sid]).node for sid in guests.sids if sid in before.services}
+        started = {sid: name for sid, name in homes.items() if Placement.of(before.services[sid]).state == "started"}
         for name in sorted(set(started.values())):
             running = observer.processes(observer.site.nodes[name]).ages
             missing = sorted(sid for sid, node in started.items() if node == name and sid not in running)
@@ -151,7 +152,7 @@ def settled(guests: Guests, before: Snapshot) -> Condition:
         other = [
             f"{sid} {state}"
             for sid, state in states.items()
-            if state != before.services.get(sid, "absent").partition("@")[0]
+            if state != Placement.of(before.services.get(sid, "absent")).state
         ]
         if other:
             return no(f"not as before: {', '.join(other)}")

@@ -18,6 +18,7 @@ from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.planning.answer import PreflightAnswer, answer_to
 from pytest_pveha.readiness.backups import protected
+from pytest_pveha.terms.guest_id import GuestId
 
 _SEES_STORAGE = "Datastore.Audit|Datastore.AllocateSpace"
 """Either privilege shows a storage (pve-storage 9.1.7, API2/Storage/Config.pm)."""
@@ -32,7 +33,7 @@ def ask_rights(inventory: InventoryFile, observer: Observer) -> Iterator[Preflig
         return
     yield _line("may read the site, and heal it", site, partial(_always, site))
     yield _line("sees the guests' disks and devices", site, partial(_hardware, site))
-    vms = [guest for guest in site.guests if guest.sid.startswith("vm:")]
+    vms = [guest for guest in site.guests if GuestId.of(guest.sid).is_vm]
     if probed := [guest for guest in vms if guest.agent]:
         yield _line("may ask the guests' agents", site, partial(_on, probed, AGENT_ASKED))
     consent = inventory.model.consent

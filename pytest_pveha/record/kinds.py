@@ -609,7 +609,7 @@ class LedgerLine(LineData):
     answered: int = 0
 
     @classmethod
-    def model_for(cls, data: Mapping[str, Any]) -> type[Shape]:
+    def model_for(cls, data: Mapping[str, Any]) -> type:
         event = data.get("event")
         return _LEDGER_EVENTS.get(event, cls) if isinstance(event, str) else cls
 

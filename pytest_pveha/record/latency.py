@@ -20,9 +20,9 @@ def span(steps: int) -> tuple[int, int]:
     return steps * STEP, (steps + _width(steps)) * STEP
 
 
-def counts(took: Mapping[int, int]) -> list[list[int]]:
+def counts(took: Mapping[int, int]) -> list[tuple[int, int]]:
     """Return sorted pairs of step and count, as the journal keeps them."""
-    return [[steps, took[steps]] for steps in sorted(took)]
+    return sorted(took.items())
 
 
 def _width(steps: int) -> int:

@@ -65,9 +65,10 @@ class Shape:
 
     def to_json(self) -> dict[str, Any]:
         """Return the object as the journal has it."""
+        model: type = type(self)
         return {
             key.name: _plain(value)
-            for key in _keys(type(self))
+            for key in _keys(model)
             for value in [getattr(self, key.field.name)]
             if not (key.mark == "omitted" and _is_default(value, key.field.default))
         }
@@ -88,7 +89,7 @@ class Shape:
         return read
 
     @classmethod
-    def model_for(cls, data: Mapping[str, Any]) -> type[Shape]:
+    def model_for(cls, data: Mapping[str, Any]) -> type:
         """Return the model that reads this data: this one, or one that extends it."""
         del data
         return cls
@@ -96,7 +97,8 @@ class Shape:
     @classmethod
     def required(cls) -> frozenset[str]:
         """Return the keys that every version has written."""
-        return _required(cls)
+        model: type = cls
+        return _required(model)
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,7 +174,7 @@ def _of_class(cls: Any, salvage: bool) -> CoreSchema:
         return schema.no_info_after_validator_function(Finding.from_json, schema.dict_schema(strict=True))
     if issubclass(cls, tuple):  # a named tuple, stored as a list that may lack the fields with defaults
         parts = [_schema(hint, salvage) for hint in get_type_hints(cls).values()]
-        rows = [schema.tuple_schema(parts), schema.tuple_schema(parts[: len(parts) - len(cls._field_defaults)])]  # type: ignore[attr-defined]
+        rows = [schema.tuple_schema(parts), schema.tuple_schema(parts[: len(parts) - len(cls._field_defaults)])]
         return schema.no_info_after_validator_function(lambda row: cls(*row), schema.union_schema([*rows]))
     keys = _keys(cls)
     arguments = schema.dataclass_args_schema(cls.__name__, [_field(key, salvage) for key in keys])

@@ -20,8 +20,8 @@ from markupsafe import Markup
 
 from pytest_pveha.evidence.manifest import AUTHORITY, TIMESTAMP, UNLISTED
 from pytest_pveha.evidence.sshsig import NAMESPACE
-from pytest_pveha.judge.recorded import written
 from pytest_pveha.judge.timeline import TestTimeline
+from pytest_pveha.record.kinds import GateCheck
 from pytest_pveha.report import compared, controls, coverage, scenarios, words
 from pytest_pveha.report.badges import answer, badge
 from pytest_pveha.report.findings import findings
@@ -273,7 +273,7 @@ class _Page:
 
 
 def _only_warns(check: Mapping[str, Any], warned: set[str]) -> bool:
-    codes = {finding.code for finding in written(check)}
+    codes = {finding.code for finding in GateCheck.from_json(dict(check)).findings}
     return bool(codes) and codes <= warned
 
 

@@ -11,7 +11,8 @@ from typing import Any
 from pytest_pveha.clock import Clock, LiveClock
 from pytest_pveha.errors import Unrecorded
 from pytest_pveha.judge.verdict import Verdict, judge
-from pytest_pveha.record.journal import Journal, Line, read
+from pytest_pveha.record.journal import Journal, Line, of_kind, read
+from pytest_pveha.record.kinds import EventLine, FaultArm, FaultPlan, RunOpen
 
 
 class RunJournal:
@@ -46,7 +47,7 @@ class RunJournal:
     def open(self, data: dict[str, Any]) -> None:
         """Write the line that opens the run, and then what was written before it."""
         early, self._early = self._early or (), None
-        self.write("run.open", data)
+        self.write(RunOpen.KIND, data)
         for kind, earlier in early:
             self.write(kind, earlier)
 
@@ -64,7 +65,7 @@ class RunJournal:
     def write_for(self, test: str | None, kind: str, data: dict[str, Any]) -> None:
         """Write a line for that test, or for none."""
         if self.unrecorded:
-            if kind in ("fault.plan", "fault.arm"):
+            if kind in (FaultPlan.KIND, FaultArm.KIND):
                 raise Unrecorded(self.unrecorded)
             return
         try:
@@ -73,6 +74,10 @@ class RunJournal:
             self.unrecorded = str(error)
             raise
 
+    def name_event(self, event: str) -> None:
+        """Write that the test under way judges this event."""
+        EventLine(event).write_to(self.write)
+
     @property
     def lines(self) -> Sequence[Line]:
         """The lines written so far."""
@@ -80,8 +85,8 @@ class RunJournal:
 
     def verdict_of(self, test: str) -> dict[str, Any] | None:
         """Judge that test by its own lines, and those of its event."""
-        parts = {test, *(line.data["event"] for line in self._lines if line.kind == "event" and line.test == test)}
-        lines = [line for line in self._lines if line.kind == "run.open" or line.test in parts]
+        parts = {test, *(judges.event for line, judges in of_kind(self._lines, EventLine) if line.test == test)}
+        lines = [line for line in self._lines if line.kind == RunOpen.KIND or line.test in parts]
         rows: list[dict[str, Any]] = judge(lines).to_json()["tests"]
         return next((row for row in rows if row["id"] == test), None)
 

@@ -10,6 +10,7 @@ from typing import Any
 from pytest_pveha.judge.measured import Measured
 from pytest_pveha.judge.measures.slowness import FEW, NEAR, QUICK, answer_ratio, median_of
 from pytest_pveha.record.journal import Write
+from pytest_pveha.record.kinds import Took
 
 WIDE = 1.25
 """The median is known well enough if its upper bound is at most this multiple of the lower one. Two such medians
@@ -33,12 +34,16 @@ class AnswerTimes:
 
     def write(self, kind: str, data: dict[str, Any]) -> None:
         """Write the line."""
-        with self._lock:
-            if kind == "took" and data["since"] >= self._since:
-                self._took[data["subject"], data["probe"]].update(dict(data["took"]))
-            if kind == "took" and (self.broken_at is None or data["until"] <= self.broken_at + NEAR):
-                self._before[data["subject"], data["probe"]].update(dict(data["took"]))
+        if kind == Took.KIND:
+            self._add(Took.from_json(data))
         self._write(kind, data)
+
+    def _add(self, line: Took) -> None:
+        with self._lock:
+            if line.since >= self._since:
+                self._took[line.subject, line.probe].update(dict(line.took))
+            if self.broken_at is None or line.until <= self.broken_at + NEAR:
+                self._before[line.subject, line.probe].update(dict(line.took))
 
     def slowdowns(self, sid: str) -> list[Measured]:
         """Return how many times as long answers take since ``afresh`` as before the first fault, for each probe.

@@ -9,6 +9,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.replicas import JobReport, Replicas
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.observer import READ
+from pytest_pveha.terms.guest_id import GuestId
 
 
 def replicas_on(site: Site, guests: Guests, nodes: Iterable[Node]) -> Replicas:
@@ -19,7 +20,7 @@ def replicas_on(site: Site, guests: Guests, nodes: Iterable[Node]) -> Replicas:
         jobs = site.replication.on(node.name, deadline(READ)).values()
         clock = node.clock_offset(deadline(READ))
         for guest in guests:
-            own = tuple(job for job in jobs if f"{job.vmid}" == guest.sid.partition(":")[2] and not job.disabled)
+            own = tuple(job for job in jobs if f"{job.vmid}" == GuestId.of(guest.sid).number and not job.disabled)
             if own:
                 states[guest.sid] = JobReport(node.name, own, clock)
     return Replicas((guest for guest in guests if guest.sid in states), states, site.clock.now())

@@ -20,6 +20,7 @@ from pytest_pveha.handles.storage_server import Served
 from pytest_pveha.observe.observer import READ
 from pytest_pveha.scenario.migration_targets import untried
 from pytest_pveha.scenario.replicated_guests import replicas_on
+from pytest_pveha.terms.guest_id import GuestId
 
 
 class SiteGuests(Guests):
@@ -137,7 +138,7 @@ class SiteGuests(Guests):
 
     def restorable_live(self, guest: Guest) -> Guest:
         """Return the guest if it is a VM; skip the test for a container, because Proxmox restores no container live."""
-        if not guest.sid.startswith("vm:"):
+        if not GuestId.of(guest.sid).is_vm:
             pytest.skip(f"not applicable: {guest.sid} is a container, and none is restored live")
         return guest
 

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from pytest_pveha.history import History
 from pytest_pveha.inventory.workload import Guest
+from pytest_pveha.terms.guest_id import GuestId
 
 
 def guests_in_turn(guests: Sequence[Guest], test: str, history: History, typed: str = "") -> list[str]:
@@ -26,4 +27,4 @@ def guests_in_turn(guests: Sequence[Guest], test: str, history: History, typed: 
     for guest in sorted(guests, key=lambda guest: turns.get(f"{test}[{guest.id}]", "")):
         due.setdefault(guest.tier, guest.id)
     numbers, chosen = set(re.findall(r"\d+", typed)), set(due.values())
-    return [guest.id for guest in guests if guest.id in chosen or guest.id.partition(":")[2] in numbers]
+    return [guest.id for guest in guests if guest.id in chosen or GuestId.of(guest.id).number in numbers]

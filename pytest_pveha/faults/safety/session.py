@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import asdict
 from typing import Any, Protocol
 
 from pytest_pveha.clock import Deadline
@@ -30,6 +29,16 @@ from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import READ, Observer, View
 from pytest_pveha.observe.reachable import answering
 from pytest_pveha.record.journal import Write
+from pytest_pveha.record.kinds import (
+    FaultArm,
+    FaultClose,
+    FaultEffect,
+    FaultFired,
+    FaultHeal,
+    FaultHealed,
+    FaultInject,
+    Note,
+)
 
 EFFECT = 60.0
 """Seconds within which a fault must be seen to take effect: BMCs act within 6 s, and corosync drops a node within 8."""
@@ -126,7 +135,7 @@ class Session:
         try:
             self._chase(observer.site.nodes.names)  # a dead-man of an earlier fault might undo this one
             armed = _arm(fault, name, plan, observer, dead_men, at_most + grace)
-            observer.write("fault.arm", {"fault": name, **asdict(armed)})
+            FaultArm(name, armed.nodes, armed.seconds, armed.outlives_reboot).write_to(observer.write)
             _tell_how_few(fault, name, observer, armed)
             # a look may take ten seconds: a trial that it makes longer is over right after it
             self._sentinel.begin(name, fault.reach, at_most + grace if trial else at_most)
@@ -204,7 +213,7 @@ def _arm(fault: Fault, name: str, plan: dict[str, Any], observer: Observer, dead
     except BaseException:
         with observer.site.clock.shielded():
             dead_men.disarm(name)
-            observer.write("fault.close", {"fault": name, "outcome": "not_injected"})
+            FaultClose(name, "not_injected").write_to(observer.write)
         raise
 
 
@@ -215,7 +224,7 @@ def _tell_how_few(fault: Fault, name: str, observer: Observer, armed: Armed) -> 
         return
     who = f"{armed.nodes[0]} alone" if alone else "no node"
     warning = f"{who} would undo it if we died. By hand: {fault.undo}"
-    observer.write("note", {"text": f"{name}: {warning}"})
+    Note(f"{name}: {warning}").write_to(observer.write)
     observer.tell("", f"{name}: {warning}")
 
 
@@ -223,18 +232,17 @@ def _inject(fault: Fault, name: str, observer: Observer) -> None:
     clock = observer.site.clock
     before = observer.incident.inject()
     fault.inject(observer)
-    observer.write("fault.inject", {"fault": name, "before": before, "after": clock.now().mono})
+    FaultInject(name, before, clock.now().mono).write_to(observer.write)
 
 
 def _confirm(fault: Fault, name: str, observer: Observer, within: float) -> None:
-    data: dict[str, Any] = {"fault": name}
     try:
         met = wait_until(Condition(f"{name} took effect", fault.took_effect), within, observer, every=0.5)
     except (NotMet, CantTell) as error:
         answer = "no" if isinstance(error, NotMet) else "cant_tell"
-        observer.write("fault.effect", {**data, "answer": answer, "saw": error.last_seen, "low": None, "high": None})
+        FaultEffect(name, answer, error.last_seen).write_to(observer.write)
         raise NoEffect(f"{name} took no effect, so what followed proves nothing: {error.last_seen}") from error
-    observer.write("fault.effect", {**data, "answer": "yes", "saw": met.saw, "low": met.low, "high": met.high})
+    FaultEffect(name, "yes", met.saw, met.low, met.high).write_to(observer.write)
 
 
 def _answering(observer: Observer) -> tuple[str, ...]:
@@ -249,7 +257,7 @@ def _answering(observer: Observer) -> tuple[str, ...]:
 def tell_fired(write: Write, name: str, fired: Iterable[Fired]) -> None:
     """Record each dead-man that had acted. The judge decides what that means."""
     for dead_man in fired:
-        write("fault.fired", dead_man.to_json(name))
+        FaultFired(name, [dead_man.node], dead_man.low, dead_man.high).write_to(write)
 
 
 def heal(fault: Fault, name: str, observer: Observer, dead_men: DeadMen) -> list[Fired]:
@@ -263,7 +271,7 @@ def heal(fault: Fault, name: str, observer: Observer, dead_men: DeadMen) -> list
     """
     clock = observer.site.clock
     with clock.shielded(), observer.undeterred():
-        observer.write("fault.heal", {"fault": name})
+        FaultHeal(name).write_to(observer.write)
         patience, repeated = clock.deadline(HEAL_PATIENCE), False
         while True:
             last = ""
@@ -284,15 +292,15 @@ def heal(fault: Fault, name: str, observer: Observer, dead_men: DeadMen) -> list
                 continue
             if repeated and fault.undone_at_once:
                 note_repair(observer, f"the undo of {name} had no effect, so it was repeated")
-            observer.write("fault.healed", {"fault": name, "answer": "yes", "saw": met.saw})
+            FaultHealed(name, "yes", met.saw).write_to(observer.write)
             healed = clock.now().mono
             fired = dead_men.disarm(name, _answering(observer))
             tell_fired(observer.write, name, fired)
-            observer.write("fault.close", {"fault": name, "outcome": "healed"})
+            FaultClose(name, "healed").write_to(observer.write)
             return [dead_man for dead_man in fired if not dead_man.after(healed)]
         answer = cant_tell(last)
-        observer.write("fault.healed", {"fault": name, "answer": answer.verdict, "saw": last})
-        observer.write("fault.close", {"fault": name, "outcome": "not_healed"})
+        FaultHealed(name, answer.verdict, last).write_to(observer.write)
+        FaultClose(name, "not_healed").write_to(observer.write)
         raise HealFailed(
             f"the site is DIRTY: {name} could not be undone ({last}). By hand: {fault.undo}; then `pveha heal`."
         )

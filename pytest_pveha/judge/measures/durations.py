@@ -17,6 +17,8 @@ from pytest_pveha.judge.outages import LASTING, NOTICED, Outage, asked_by, hidde
 from pytest_pveha.judge.records import SECOND, TestFacts, known
 from pytest_pveha.judge.registry import Definition, HasSid, Measure
 from pytest_pveha.record.kinds import Samples
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.placement import Placement
 
 PAUSING: Final = ("qmsnapshot", "vzsnapshot", "vzdump")
 """Types of tasks that may pause a guest."""
@@ -96,7 +98,7 @@ def _fenced(test: TestFacts, subject: str, begin: int) -> int:
     waits = [
         seen.high
         for seen in test.told(f"service/{subject}")
-        if seen.high >= begin and seen.old is not None and seen.new.startswith(("fence@", "recovery@"))
+        if seen.high >= begin and seen.old is not None and Placement.of(seen.new).state in ("fence", "recovery")
     ]
     return min(waits, default=0)
 
@@ -247,16 +249,16 @@ def _by_people(test: TestFacts, sid: str, outage: Outage) -> bool:
         return False
     if any(fault.before is not None and abs(fault.before - outage.start_high) < LASTING for fault in test.faults):
         return False
-    stops = [seen for seen in test.told(f"service/{sid}") if seen.new.startswith("request_stop@")]
+    stops = [seen for seen in test.told(f"service/{sid}") if Placement.of(seen.new).state == "request_stop"]
     stays = test.tasks is not None and outage.end_high is None
     if stays and any(seen.low <= outage.start_high <= seen.high + STOPS for seen in stops):
         return True  # the audit `configuration` asks who changed its HA state
     rto = test.scene.guest(sid).rto or 0
     in_time = outage.end_high is not None and outage.end_high - outage.start_low <= rto * SECOND
     for task in test.tasks or ():
-        if task.id != sid.partition(":")[2] or outage.start_high < task.begin:
+        if task.id != GuestId.of(sid).number or outage.start_high < task.begin:
             continue
-        moved = task.type == "hamigrate" and sid.startswith("ct:") and in_time
+        moved = task.type == "hamigrate" and GuestId.of(sid).is_container and in_time
         if (task.type == "hastop" or moved) and outage.start_low <= task.end + STOPS:
             return True
         if task.type == "poweroff" and outage.start_low <= task.end:

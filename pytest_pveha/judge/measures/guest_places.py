@@ -16,6 +16,8 @@ from pytest_pveha.judge.measures import durations
 from pytest_pveha.judge.records import FaultRecord, TestFacts, mapping, strings, text
 from pytest_pveha.judge.registry import UNWATCHED, Definition, HasName, HasSid, Measure
 from pytest_pveha.record.kinds import Seen
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.placement import Placement, node_in, seen_name
 
 Params = Mapping[str, Any]
 
@@ -36,10 +38,10 @@ def judge_not_moved(test: TestFacts, subject: str, params: Params) -> Measured:
     victim = _node(params)
     left = _left(test, victim)
     if not _seen_of(test, f"service/{subject}"):
-        if {seen.what.rpartition("@")[2] for seen in test.told(f"runs/{subject}@")} == {victim}:
+        if {node_in(seen.what) for seen in test.told(seen_name("runs", subject))} == {victim}:
             return counted(1, 1)  # its node was back before HA noticed anything
         raise Inconclusive(f"where {subject} was nobody asked")
-    reached = _handed_over if subject.startswith("ct:") else _came
+    reached = _handed_over if GuestId.of(subject).is_container else _came
     came = reached(test, subject, _begin(test), lambda node: node != victim)
     if came is None or came[0] >= left.high:
         return counted(1, 1)
@@ -165,7 +167,7 @@ def judge_moves(test: TestFacts, subject: str, params: Params) -> Measured:
     places = [change.new for change in seen if change.high < heal][-1:] or [
         change.old for change in later[:1] if change.old
     ]
-    nodes = [place.partition("@")[2] for place in [*places, *(change.new for change in later)]]
+    nodes = [Placement.of(place).node for place in [*places, *(change.new for change in later)]]
     count = sum(before != after for before, after in pairwise(nodes))
     return counted(count, count)
 
@@ -191,7 +193,7 @@ def judge_misplaced(test: TestFacts, subject: str, params: Params) -> Measured:
     seen = _seen_of(test, f"service/{subject}")
     if not seen:
         raise Inconclusive(f"where {subject} was nobody asked")
-    wrong = int(seen[-1].new.partition("@")[2] not in homes)
+    wrong = int(Placement.of(seen[-1].new).node not in homes)
     return counted(wrong, wrong)
 
 
@@ -221,9 +223,9 @@ def judge_parted(test: TestFacts, subject: str, params: Params) -> Measured:
         raise Inconclusive("where the guests were after the heal nobody asked")
     for group in groups:
         rows = [seen for sid in group if (seen := _seen_of(test, f"service/{sid}"))]
-        places = {seen[-1].new.partition("@")[2] for seen in rows}
+        places = {Placement.of(seen[-1].new).node for seen in rows}
         if rows and len(rows) < len(group):
-            places |= {(seen[0].old or "").partition("@")[2] for seen in rows}
+            places |= {Placement.of(seen[0].old).node for seen in rows}
             if "" in places:
                 raise Inconclusive(f"where {' and '.join(group)} were nobody asked")
         count += len(places) > 1
@@ -247,10 +249,10 @@ def _came(test: TestFacts, subject: str, begin: int, fits: Callable[[str], bool]
     A process alone is not enough: while a VM moves live, another process waits on the target.
     """
     for row in _seen_of(test, f"service/{subject}"):
-        state, _, node = row.new.partition("@")
+        state, node = Placement.of(row.new)
         if row.old is None or row.high < begin or state != "started" or not fits(node):
             continue
-        there = [start for start in _seen_of(test, f"process_start/{subject}@{node}") if start.high >= begin]
+        there = [start for start in _seen_of(test, seen_name("process_start", subject, node)) if start.high >= begin]
         if there:
             first = there[0]
             return max(row.low, first.low), max(row.high, first.high)
@@ -260,10 +262,10 @@ def _came(test: TestFacts, subject: str, begin: int, fits: Callable[[str], bool]
 def _handed_over(test: TestFacts, subject: str, begin: int, fits: Callable[[str], bool]) -> tuple[int, int] | None:
     """Return when HA first called the guest started on such a node, if its process was seen there since."""
     for row in _seen_of(test, f"service/{subject}"):
-        state, _, node = row.new.partition("@")
+        state, node = Placement.of(row.new)
         if row.old is None or row.high < begin or state != "started" or not fits(node):
             continue
-        if any(start.high >= row.low for start in _seen_of(test, f"process_start/{subject}@{node}")):
+        if any(start.high >= row.low for start in _seen_of(test, seen_name("process_start", subject, node))):
             return row.low, row.high
     return None
 

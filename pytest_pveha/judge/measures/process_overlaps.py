@@ -18,6 +18,7 @@ from pytest_pveha.judge.measured import Measured, counted, seconds_up
 from pytest_pveha.judge.records import TestFacts, strings
 from pytest_pveha.judge.registry import Definition, HasName, HasSid, Measure, names
 from pytest_pveha.judge.watched import BLIND, answered_since, inside
+from pytest_pveha.terms.placement import seen_name
 
 
 def judge_overlaps(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
@@ -81,9 +82,9 @@ def _unseen(test: TestFacts, node: str, begin: int, end: int) -> int:
 
 def ran_on(test: TestFacts, subject: str, node: str, begin: int, end: int) -> list[Spell]:
     """Return when the guest's process ran on that node between those moments; a node's death ends it."""
-    starts = test.told(f"process_start/{subject}@{node}")
+    starts = test.told(seen_name("process_start", subject, node))
     spells = []
-    for spell in spells_of(test, f"process/{subject}@{node}", "running", end):
+    for spell in spells_of(test, seen_name("process", subject, node), "running", end):
         if spell.end[1] < begin or spell.begin[0] >= end:
             continue
         births = [(seen.low, seen.high) for seen in starts if _touch((seen.low, seen.high), spell.begin)]

@@ -18,6 +18,7 @@ from pytest_pveha.judge.records import FaultRecord, TestFacts, strings
 from pytest_pveha.judge.registry import Definition, HasName, Measure, names
 from pytest_pveha.judge.watched import BLIND, answered_since, inside, watched_since
 from pytest_pveha.record.kinds import Seen
+from pytest_pveha.terms.placement import node_in, seen_name
 
 
 def judge_both_quorate(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
@@ -53,7 +54,7 @@ def _quorate(test: TestFacts, node: str, fault: FaultRecord, heal: int) -> list[
     if not answered_since(test, node, begin):
         raise Inconclusive(f"{node} was not asked whether it is quorate")
     clipped = []
-    for spell in spells_of(test, f"quorate@{node}", "yes", heal):
+    for spell in spells_of(test, seen_name("quorate", node=node), "yes", heal):
         last = max(spell.begin[0], _silent_until(test, node, spell.begin[1]))
         if spell.begin[0] <= heal <= spell.begin[1] and heal - last <= BLIND:
             continue  # it was not quorate at the last look before the heal, or it was still booting then
@@ -106,7 +107,7 @@ def time_to_quorum(nodes: Iterable[HasName]) -> Measure:
 
 
 def _quorate_again(test: TestFacts, node: str, begin: int) -> Span:
-    seen = changes(test, f"quorate@{node}")[-1:]
+    seen = changes(test, seen_name("quorate", node=node))[-1:]
     if not seen or (seen[0].old, seen[0].new) != ("no", "yes"):
         raise Inconclusive(f"{node} was not seen to be quorate again")
     if seen[0].high < begin and not answered_since(test, node, begin):  # it found others before the last of them died
@@ -123,7 +124,7 @@ def judge_membership_changes(test: TestFacts, subject: str, params: Mapping[str,
     changed = {
         node
         for seen in test.seen
-        for kind, node in (("members", seen.what.partition("@")[2]), ("membership", seen.what.partition("/")[2]))
+        for kind, node in (("members", node_in(seen.what)), ("membership", seen.what.partition("/")[2]))
         if seen.high >= begin and seen.what.startswith(kind) and node in nodes and seen.old not in (None, seen.new)
     }
     return counted(len(changed), len(changed))
@@ -146,7 +147,7 @@ def judge_quorum_losses(test: TestFacts, subject: str, params: Mapping[str, Any]
     del subject
     nodes = strings(params.get("nodes"))
     begin = watched_since(test, *nodes)
-    lost = {seen.what.partition("@")[2] for seen in test.seen if seen.high >= begin and _is_loss(seen)} & set(nodes)
+    lost = {node_in(seen.what) for seen in test.seen if seen.high >= begin and _is_loss(seen)} & set(nodes)
     return counted(len(lost), len(lost))
 
 
@@ -164,7 +165,7 @@ def quorum_losses(nodes: Iterable[HasName]) -> Measure:
 
 
 def _is_loss(seen: Seen) -> bool:
-    return seen.what.startswith("quorate@") and seen.new == "no"
+    return seen.what.startswith(seen_name("quorate")) and seen.new == "no"
 
 
 def judge_rejoins(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
@@ -174,7 +175,7 @@ def judge_rejoins(test: TestFacts, subject: str, params: Mapping[str, Any]) -> M
     begin = watched_since(test, *nodes)
     # a node that was last seen without quorum before this fault returned from an earlier, short cut
     regained = [seen for seen in test.seen if seen.low >= begin and (seen.old, seen.new) == ("no", "yes")]
-    most = max(sum(seen.what == f"quorate@{node}" for seen in regained) for node in nodes)
+    most = max(sum(seen.what == seen_name("quorate", node=node) for seen in regained) for node in nodes)
     return counted(most, most)
 
 
@@ -212,7 +213,7 @@ def judge_arbiters_apart(test: TestFacts, subject: str, params: Mapping[str, Any
     if not mons:
         raise Inconclusive(f"no mon stands on the side that went on ({', '.join(quorate[0])})")
     watched_since(test, *(f"mon:{node}" for node in mons))
-    spells = [spell for node in mons for spell in spells_of(test, f"mon@{node}", "in quorum", heal)]
+    spells = [spell for node in mons for spell in spells_of(test, seen_name("mon", node=node), "in quorum", heal)]
     whole = [Spell((begin, begin), (heal, heal))]
     surely, possibly = shared([spells, whole], surely=True), shared([spells, whole], surely=False)
     measured = between(max(0, heal - begin - possibly), heal - begin - surely)

@@ -15,6 +15,7 @@ from pytest_pveha.judge.measured import Measured, between
 from pytest_pveha.judge.measures import durations
 from pytest_pveha.judge.records import TestFacts, strings, text
 from pytest_pveha.judge.registry import Definition, HasName, HasSid, Measure, names
+from pytest_pveha.terms.placement import node_in, seen_name
 
 Start = tuple[str, int, int]
 """The node on which a guest was started, and the moments between which that was (mono ns)."""
@@ -68,8 +69,8 @@ def _starts(
 def _start(test: TestFacts, sid: str, begin: int, victims: set[str]) -> Start | None:
     """Return the first start of the guest's process on another node, by the process's age."""
     starts = []
-    for seen in test.told(f"process_start/{sid}@"):
-        node = seen.what.partition("@")[2]
+    for seen in test.told(seen_name("process_start", sid)):
+        node = node_in(seen.what)
         if node not in {"", *victims} and seen.high >= begin:
             starts.append((node, seen.low, seen.high))
     return min(starts, key=lambda seen: seen[2], default=None)

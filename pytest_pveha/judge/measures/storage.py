@@ -16,6 +16,8 @@ from pytest_pveha.judge.records import SECOND, TestFacts, strings
 from pytest_pveha.judge.registry import UNWATCHED, Definition, HasName, HasSid, Measure, names
 from pytest_pveha.judge.watched import answered_since
 from pytest_pveha.record.kinds import Seen
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.placement import seen_name
 
 Params = Mapping[str, Any]
 
@@ -92,7 +94,7 @@ def older_than_told(guests: Iterable[HasSid]) -> Measure:
 
 
 def _replica(test: TestFacts, subject: str) -> Seen:
-    replicas = test.told(f"replica/{subject}@")
+    replicas = test.told(seen_name("replica", subject))
     if not replicas:
         raise Inconclusive(f"what {subject} started from was not seen")
     return replicas[0]  # what it started from, before any later sync
@@ -124,7 +126,7 @@ def judge_failed_requests(test: TestFacts, subject: str, params: Params) -> Meas
 )
 def failed_requests(guests: Iterable[HasSid]) -> Measure:
     """How many requests to each VM's disks failed since the fault, by QEMU's own count; containers have none."""
-    chosen = tuple(guest for guest in guests if guest.sid.startswith("vm:"))
+    chosen = tuple(guest for guest in guests if GuestId.of(guest.sid).is_vm)
     if chosen:
         return Measure(guests=chosen)
     return Measure(params={UNWATCHED: "none of the guests it is about is a VM"})
@@ -135,7 +137,7 @@ def judge_restarts(test: TestFacts, subject: str, params: Params) -> Measured:
     begin = _watched(test, params)
     begun = {
         (seen.what, seen.low)
-        for seen in test.told(f"process_start/{subject}@")
+        for seen in test.told(seen_name("process_start", subject))
         if seen.high > begin and seen.low > begin - SECOND
     }
     return counted(len(begun), len(begun))

@@ -24,6 +24,7 @@ from pytest_pveha.judge.phases import first_start
 from pytest_pveha.judge.records import SECOND, TestFacts, known, mapping, strings, text
 from pytest_pveha.judge.registry import Definition, HasName, HasSid, Measure
 from pytest_pveha.judge.watched import inside, watched_since
+from pytest_pveha.terms.placement import Placement
 
 LOCK_LIFETIME: Final = 120 * SECOND
 """The survivors may take over a node's guests this long after it last renewed its lock (pve-cluster, pmxcfs)."""
@@ -215,8 +216,8 @@ def judge_fences(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Me
             continue
         if seen.what.startswith("acknowledged/") or (seen.what.startswith("node_status/") and seen.new == "fence"):
             fenced.add(seen.what.partition("/")[2])
-        if seen.what.startswith("service/") and seen.new.partition("@")[0] == "fence":
-            fenced.add(seen.new.partition("@")[2])
+        if seen.what.startswith("service/") and Placement.of(seen.new).state == "fence":
+            fenced.add(Placement.of(seen.new).node)
     answers = {audit.answer for audit in test.audits if audit.audit == "bad_news"}
     return counted(len(fenced), len(fenced) if answers == {"yes"} else None)
 

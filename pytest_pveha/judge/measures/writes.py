@@ -20,7 +20,7 @@ from pytest_pveha.judge.measures.process_overlaps import ran_on
 from pytest_pveha.judge.records import SECOND, TestFacts, text
 from pytest_pveha.judge.registry import UNWATCHED, Definition, HasSid, Measure
 from pytest_pveha.record.kinds import MOST, LedgerCheck, LedgerLine, LedgerRead, LedgerSilent
-from pytest_pveha.terms.placement import Placement
+from pytest_pveha.terms.placement import Placement, node_in, seen_name
 
 L = TypeVar("L", bound=LedgerLine)
 
@@ -283,7 +283,7 @@ def _ended(test: TestFacts, subject: str, life: Life, later: Life) -> int | None
     last, until = life.readings[-1], later.ours(min(acks))[1]
     if until <= last.answered:
         return None  # both lived at the same time
-    nodes = {item.what.partition("@")[2] for item in test.seen if item.what.startswith(f"process/{subject}@")}
+    nodes = {node_in(item.what) for item in test.seen if item.what.startswith(seen_name("process", subject))}
     spells = [spell for node in nodes for spell in ran_on(test, subject, node, last.asked, until)]
     end = max((spell.end[1] for spell in spells if spell.begin[0] <= last.answered), default=until)
     # a process that began before the other's end may be the same life after a live migration

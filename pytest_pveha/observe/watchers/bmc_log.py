@@ -16,6 +16,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.beside import ask_beside
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.polling import EVERY
+from pytest_pveha.record.kinds import Seen
 
 WITHIN = 20.0
 """Seconds to read one log: some have thousands of entries, which are read one by one."""
@@ -38,17 +39,14 @@ class BmcLogs:
             for entry in now:
                 if entry in self._before[name] or entry.event == "other":
                     continue
-                self._observer.write(
-                    "seen",
-                    {
-                        "what": f"bmc_log/{name}",
-                        "old": None,
-                        "new": entry.event,
-                        "low": asked.mono,
-                        "high": answered.mono,
-                        "source": f"BMC of {name}, entry {entry.number}: {entry.text}",
-                    },
-                )
+                Seen(
+                    what=f"bmc_log/{name}",
+                    old=None,
+                    new=entry.event,
+                    low=asked.mono,
+                    high=answered.mono,
+                    source=f"BMC of {name}, entry {entry.number}: {entry.text}",
+                ).write_to(self._observer.write)
 
     def _read(self, names: Iterable[str]) -> dict[str, tuple[SelEntry, ...]]:
         """Return the logs of these nodes' BMCs, without those that don't answer in time."""

@@ -8,6 +8,9 @@ from contextlib import suppress
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.observe.audits import Scene
+from pytest_pveha.record.kinds import Seen
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.placement import seen_name
 
 _ENDS = {
     "qmeventd": ("vm", re.compile(r"Starting cleanup for (\d+)")),
@@ -29,5 +32,5 @@ def note_guest_ends(scene: Scene) -> None:
                 kind, words = _ENDS.get(line.unit, ("", None))
                 if words is not None and (match := words.fullmatch(line.text)):
                     at = now.mono + round(line.at * SECOND) - now.utc
-                    what = {"what": f"ended/{kind}:{match[1]}@{node.name}", "old": None, "new": "ended"}
-                    observer.write("seen", {**what, "low": at - LATE, "high": at, "source": "journal"})
+                    what = seen_name("ended", str(GuestId(kind, match[1])), node.name)
+                    Seen(what, None, "ended", at - LATE, at, "journal").write_to(observer.write)

@@ -13,6 +13,9 @@ from pytest_pveha.observe.observer import ANEW, Observer, begun
 from pytest_pveha.observe.reachable import answering
 from pytest_pveha.observe.watchers.registry import Watchers, watcher
 from pytest_pveha.observe.watchers.streaks import Streaks
+from pytest_pveha.record.kinds import Seen
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.placement import seen_name
 
 EVERY = 15 * SECOND
 """Nanoseconds between two questions to one node: more would double the SSH commands of a test that asks few."""
@@ -122,22 +125,21 @@ class GuestProcesses:
                 continue
             if sid in before:
                 self._write(sid, node, "running", "gone", since, min(answered, max(since, high)))
-                if self._boots[node][1] == processes.boot_id and (sid.startswith("vm:") or sid in first):
+                if self._boots[node][1] == processes.boot_id and (GuestId.of(sid).is_vm or sid in first):
                     self.ended.setdefault(node, set()).add(sid)
             if sid in now:
                 low = max(since, low)
                 self._write(sid, node, "gone", "running", low, max(low, high))
         if (last := self._boots.get(node)) is not None and last[1] != processes.boot_id:
             self._changed = self._booted[node] = answered
-            change = {"what": f"boots/{node}", "old": last[1], "new": processes.boot_id}
-            self._observer.write("seen", {**change, "low": last[0], "high": answered, "source": "process table"})
+            boot = Seen(f"boots/{node}", last[1], processes.boot_id, last[0], answered, "process table")
+            boot.write_to(self._observer.write)
         self._boots[node] = asked, processes.boot_id
         self._last[node] = asked, {sid: high for sid, (_, high) in now.items()}
 
     def _write(self, sid: str, node: str, old: str | None, new: str, low: int, high: int) -> None:
         self._changed = high
-        what = {"what": f"runs/{sid}@{node}", "old": old, "new": new}
-        self._observer.write("seen", {**what, "low": low, "high": high, "source": "process table"})
+        Seen(seen_name("runs", sid, node), old, new, low, high, "process table").write_to(self._observer.write)
 
 
 @watcher

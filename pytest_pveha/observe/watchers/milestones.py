@@ -7,6 +7,7 @@ from collections.abc import Collection
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.record.kinds import Seen
 
 ACKNOWLEDGED = "fencing: acknowledged - got agent lock for node '{node}'"
 """The CRM has fenced a node (wording: pve-ha-manager 5.2, Manager.pm)."""
@@ -34,14 +35,11 @@ def note_fences(observer: Observer, victims: Collection[str]) -> None:
                 if text not in line.text:
                     continue
                 moment = now.mono + round((line.at - offset.offset - now.utc / SECOND) * SECOND)
-                observer.write(
-                    "seen",
-                    {
-                        "what": f"acknowledged/{victim}",
-                        "old": None,
-                        "new": text,
-                        "low": max(0, moment - error),
-                        "high": moment + error,
-                        "source": f"journal {node.name}",
-                    },
-                )
+                Seen(
+                    what=f"acknowledged/{victim}",
+                    old=None,
+                    new=text,
+                    low=max(0, moment - error),
+                    high=moment + error,
+                    source=f"journal {node.name}",
+                ).write_to(observer.write)

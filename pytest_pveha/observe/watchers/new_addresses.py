@@ -18,6 +18,8 @@ from pytest_pveha.observe.reachable import answering
 from pytest_pveha.observe.state.addresses import Addresses
 from pytest_pveha.observe.watchers.guest_processes import GuestProcesses, guest_processes
 from pytest_pveha.observe.watchers.registry import Watchers, watcher
+from pytest_pveha.record.kinds import Seen
+from pytest_pveha.terms.placement import Placement
 
 EVERY = 2 * SECOND
 """Nanoseconds between two checks for silent guests. A check only reads the probes' last answers."""
@@ -77,7 +79,8 @@ class NewAddresses:
                 self._silences.pop(sid, None)
                 continue
             node, begun = self._processes.place(sid)
-            if not node or self._observer.last(f"service/{sid}") not in (None, f"started@{node}", f"freeze@{node}"):
+            service = self._observer.last(f"service/{sid}")
+            if not node or (service and Placement.of(service) not in (("started", node), ("freeze", node))):
                 self._silences[sid] = None
             elif sid not in self._silences:
                 self._silences[sid] = _Silence(last, now + EVERY)
@@ -99,8 +102,7 @@ class NewAddresses:
     def _ask(self, guest: Guest, node: str, since: int) -> None:
         for old, new in self._addresses.follow(guest, node).items():
             self._probe(guest)
-            change = {"what": f"address/{guest.sid}", "old": old, "new": new}
-            self._observer.write("seen", {**change, "low": since, "high": self._clock.now().mono, "source": "api"})
+            Seen(f"address/{guest.sid}", old, new, since, self._clock.now().mono, "api").write_to(self._observer.write)
 
 
 @watcher

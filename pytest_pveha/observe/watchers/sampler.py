@@ -19,6 +19,7 @@ from pytest_pveha.clock import SECOND, Clock, Task
 from pytest_pveha.handles.port_probe import OURS, knock, learn
 from pytest_pveha.observe.watchers.streaks import Streak
 from pytest_pveha.record.journal import Write
+from pytest_pveha.record.kinds import Took, WatchLine
 from pytest_pveha.record.latency import counts, step
 
 SLOW = SECOND
@@ -116,16 +117,13 @@ class Sampler:
                 if (at := known.get(probe.name)) is not None:
                     self._probes[at] = replace(probe, slow=probe.slow and self._probes[at].slow)
                     continue
-                self._write(
-                    "watch",
-                    {
-                        "probe": probe.name,
-                        "subject": probe.subject,
-                        "what": "tcp",
-                        "period_ms": SLOW // 1_000_000,
-                        "patience_ms": PROBE_TIMEOUT // 1_000_000,
-                    },
-                )
+                WatchLine(
+                    probe=probe.name,
+                    subject=probe.subject,
+                    what="tcp",
+                    period_ms=SLOW // 1_000_000,
+                    patience_ms=PROBE_TIMEOUT // 1_000_000,
+                ).write_to(self._write)
                 self._probes.append(probe)
         if self._task is None:
             self._task = self._clock.spawn("sampler", self._loop)
@@ -340,11 +338,10 @@ class Sampler:
         since, until = self._since, self._clock.now().mono
         for probe in self._probes:
             if took := self._took[probe.name]:
-                data = {"probe": probe.name, "subject": probe.subject, "since": since, "until": until}
-                self._write("took", {**data, "took": counts(took)})
+                Took(probe.name, probe.subject, since, until, counts(took)).write_to(self._write)
         self._took.clear()
         self._since = until
 
     def _flush(self, probe: PortTarget) -> None:
         if (streak := self._streaks.pop(probe.name, None)) is not None:
-            self._write("samples", streak.to_json(probe.name, probe.subject))
+            streak.line(probe.name, probe.subject).write_to(self._write)

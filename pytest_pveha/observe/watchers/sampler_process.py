@@ -20,6 +20,7 @@ from pytest_pveha.clock import SECOND, Clock, LiveClock
 from pytest_pveha.inventory.secrets import without_secrets
 from pytest_pveha.observe.watchers.sampler import FAST, SLOW, PortTarget, Sampler
 from pytest_pveha.record.journal import Write
+from pytest_pveha.record.kinds import Note
 
 FIRST = -10
 """The child's priority (setpriority(2))."""
@@ -156,7 +157,7 @@ class SamplerProcess:
                 with self._lock:
                     self._answers[message["probe"]] = (message["answer"], message["first"])
         if not self._stopping:
-            self._write("note", {"text": "the sampler's process ended before its time; what it watched is not covered"})
+            Note("the sampler's process ended before its time; what it watched is not covered").write_to(self._write)
 
 
 def main() -> int:

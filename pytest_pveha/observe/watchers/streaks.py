@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Any
 
 from pytest_pveha.record.journal import Write
+from pytest_pveha.record.kinds import Samples, WatchLine
 
 PLAINLY = {"good": "answered", "bad": "no answer", "unknown": "it could not be asked"}
 """What was seen, if an answer says no more than its kind."""
@@ -39,22 +39,22 @@ class Streak:
         self.last, self.last_end = asked, max(ended, self.last_end)
         self.count += 1
 
-    def to_json(self, probe: str, subject: str) -> dict[str, Any]:
-        """Return the data of the journal's line."""
-        return {
-            "probe": probe,
-            "subject": subject,
-            "answer": self.answer,
-            "saw": self.saw,
-            "first": self.first,
-            "first_end": self.first_end,
-            "last": self.last,
-            "last_end": self.last_end,
-            "count": self.count,
-            "worst_gap": self.worst_gap,
-            "worst_late": self.worst_late,
-            **({} if self.first_out is None else {"first_out": self.first_out}),
-        }
+    def line(self, probe: str, subject: str) -> Samples:
+        """Return the journal's line."""
+        return Samples(
+            probe=probe,
+            subject=subject,
+            answer=self.answer,
+            saw=self.saw,
+            first=self.first,
+            first_end=self.first_end,
+            first_out=self.first_out,
+            last=self.last,
+            last_end=self.last_end,
+            count=self.count,
+            worst_gap=self.worst_gap,
+            worst_late=self.worst_late,
+        )
 
 
 class Streaks:
@@ -89,8 +89,8 @@ class Streaks:
 
     def expect(self, name: str) -> None:
         """The probe will be asked, so that claims can be about it."""
-        data = {"probe": self._probe.format(name), "subject": self._subject.format(name), "what": self._what}
-        self._write("watch", {**data, "period_ms": self._period // 1_000_000})
+        probe, subject = self._probe.format(name), self._subject.format(name)
+        WatchLine(probe, subject, self._what, self._period // 1_000_000).write_to(self._write)
 
     def add(self, name: str, answer: str, asked: int, ended: int, saw: str = "") -> None:
         """The probe was asked, and the answer is ``good``, ``bad`` or ``unknown``; ``saw`` says more about it."""
@@ -113,4 +113,4 @@ class Streaks:
 
     def _flush(self, name: str) -> None:
         if (streak := self._streaks.pop(name, None)) is not None:
-            self._write("samples", streak.to_json(self._probe.format(name), self._subject.format(name)))
+            streak.line(self._probe.format(name), self._subject.format(name)).write_to(self._write)

@@ -16,6 +16,8 @@ from pytest_pveha.handles.node import PROCESSES, Node, Processes
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.watchers.polling import EVERY, Turns
 from pytest_pveha.observe.watchers.streaks import Streaks
+from pytest_pveha.record.kinds import Seen
+from pytest_pveha.terms.placement import seen_name
 
 WITNESS_TIMEOUT = 2.0
 """Seconds for each answer: a dead node must not delay the others."""
@@ -36,7 +38,7 @@ class Witness:
         self._clock = observer.site.clock
         self._streaks = Streaks(observer.write, EVERY)
         self._warnings: set[tuple[str, float]] = set()
-        observer.afresh("process/", "quorate@", "members@", "votes@", "device@")
+        observer.afresh("process/", *map(seen_name, ("quorate", "members", "votes", "device")))
         self._streaks.expect("api")
         self._turns = Turns(observer, nodes, self._streaks)
 
@@ -60,17 +62,17 @@ class Witness:
         # without an answer of corosync it is not known whether the node is quorate
         with suppress(SiteError):
             self._note_votes(node, answers.of(corosync.QUORUM), processes)
-        lost = self._observer.began(f"quorate@{node.name}")
+        lost = self._observer.began(seen_name("quorate", node=node.name))
         starving = lost is not None and self._clock.now().mono - lost >= STARVING
-        if starving and self._observer.last(f"quorate@{node.name}") == "no":
+        if starving and self._observer.last(seen_name("quorate", node=node.name)) == "no":
             self._note_warnings(node)
 
     def _note_votes(self, node: Node, quorum: corosync.Quorum, processes: Processes) -> None:
         for what, value in (
-            (f"quorate@{node.name}", "yes" if quorum.quorate else "no"),
-            (f"members@{node.name}", str(quorum.nodes)),
-            (f"votes@{node.name}", f"{quorum.total} of {quorum.expected}, {quorum.quorum} needed"),
-            (f"device@{node.name}", "none" if quorum.device is None else str(quorum.device)),
+            (seen_name("quorate", node=node.name), "yes" if quorum.quorate else "no"),
+            (seen_name("members", node=node.name), str(quorum.nodes)),
+            (seen_name("votes", node=node.name), f"{quorum.total} of {quorum.expected}, {quorum.quorum} needed"),
+            (seen_name("device", node=node.name), "none" if quorum.device is None else str(quorum.device)),
         ):
             self._observer.note(what, value, processes.asked_at, processes.answered_at, "ssh")
 
@@ -92,8 +94,6 @@ class Witness:
             ours = now.mono + round((line.at - offset.offset) * SECOND) - now.utc
             error = round((offset.error + 0.001) * SECOND)
             word = "starving" if warning["what"].startswith("is about") else "fed"
-            change = {"what": f"{word}/{node.name}", "old": None, "new": warning["pid"]}
-            self._observer.write(
-                "seen",
-                {**change, "low": max(0, ours - error), "high": max(0, ours + error), "source": f"journal {node.name}"},
-            )
+            low, high = max(0, ours - error), max(0, ours + error)
+            seen = Seen(f"{word}/{node.name}", None, warning["pid"], low, high, f"journal {node.name}")
+            seen.write_to(self._observer.write)
