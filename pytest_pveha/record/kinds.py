@@ -329,6 +329,8 @@ class ClaimLine(LineData):
     op: str = ""
     objective: float | None = None
     unit: str = ""
+    default: Omitted[bool] = False
+    """Whether the objective is our default, not the site's own."""
     package: Omitted[str] = ""
     module: Omitted[str] = ""
 
@@ -420,6 +422,7 @@ class AboutFault(Shape):
     bites_when_seen: bool = False
     ends_feeding: bool = False
     restores: str | None = None
+    means: Omitted[str] = ""
 
 
 @model
@@ -721,6 +724,7 @@ class SceneLine(LineData):
     guests: Mapping[str, SceneGuest] = field(default_factory=dict)
     canaries: Later[Mapping[str, SceneCanary]] = field(default_factory=dict)
     slowdown: Later[float | None] = None
+    slowdown_is_default: Omitted[bool | None] = None
     settle: Later[float | None] = None
     audits: Later[Sequence[str]] = ()
 

@@ -6,7 +6,7 @@ checks every field against its annotation with pydantic, and converts nothing: 5
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import MISSING, Field, dataclass, field, fields
 from functools import cache
 from types import NoneType, UnionType
@@ -74,10 +74,15 @@ class Shape:
         }
 
     @classmethod
-    def from_json(cls, data: dict[str, Any]) -> Self:
+    def from_json(cls, data: Mapping[str, Any]) -> Self:
         """Return what can be read. A damaged field gets its default, and a damaged item of a list is left out."""
-        read: Self = _validator(cls.model_for(data), salvage=True).validate_python(data)
+        read: Self = _validator(cls.model_for(data), salvage=True).validate_python(dict(data))
         return read
+
+    @classmethod
+    def each(cls, rows: Iterable[Mapping[str, Any]]) -> list[Self]:
+        """Return what can be read of each row."""
+        return [cls.from_json(row) for row in rows]
 
     @classmethod
     def intact(cls, data: dict[str, Any]) -> Self | None:
@@ -154,7 +159,7 @@ def _schema(hint: Any, salvage: bool) -> CoreSchema:
         return schema.nullable_schema(_schema(some, salvage))
     if origin is Sequence:
         item = _schema(parts[0], salvage)
-        return schema.list_schema(schema.with_default_schema(item, on_error="omit") if salvage else item, strict=True)
+        return schema.list_schema(schema.with_default_schema(item, on_error="omit") if salvage else item)
     if origin is Mapping:
         return schema.dict_schema(_TEXT, _value(parts[1], salvage), strict=True)
     if origin is tuple:

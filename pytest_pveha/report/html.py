@@ -273,7 +273,7 @@ class _Page:
 
 
 def _only_warns(check: Mapping[str, Any], warned: set[str]) -> bool:
-    codes = {finding.code for finding in GateCheck.from_json(dict(check)).findings}
+    codes = {finding.code for finding in GateCheck.from_json(check).findings}
     return bool(codes) and codes <= warned
 
 
