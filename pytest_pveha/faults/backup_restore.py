@@ -300,7 +300,7 @@ def chosen(observer: Observer, guest: Guest) -> Choice:
     if number is None:
         first, last = terms.ids
         raise PreflightRefused(f"no number from {first} to {last} is free; widen backup.restore.ids")
-    return Choice(guest, backup, f"{guest.sid.partition(':')[0]}:{number}", node, terms, before, contents)
+    return Choice(guest, backup, str(GuestId(GuestId.of(guest.sid).kind, str(number))), node, terms, before, contents)
 
 
 def planned(observer: Observer, choice: Choice, tag: str, *, live: bool) -> GuestRestored:

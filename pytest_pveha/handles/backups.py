@@ -111,7 +111,7 @@ class Backups:
             return {}
         hidden = {}
         for sid in guests:
-            guest = f"/vms/{sid.partition(':')[2]}"
+            guest = f"/vms/{GuestId.of(sid).number}"
             lacks = frozenset() if "Datastore.AllocateSpace" in held else {(here, "Datastore.AllocateSpace")}
             if "VM.Backup" not in access.privileges(self._api, guest, deadline):
                 lacks = lacks | {(guest, "VM.Backup")}

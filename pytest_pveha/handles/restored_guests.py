@@ -218,7 +218,7 @@ def dead_man(sid: str, node: str, tag: str, user: str, since: int) -> tuple[Shel
 def config_file(sid: str, node: str) -> str:
     """Return the path of that guest's configuration, which is the same on every node."""
     folder = "qemu-server" if GuestId.of(sid).is_vm else "lxc"
-    return f"/etc/pve/nodes/{node}/{folder}/{sid.partition(':')[2]}.conf"
+    return f"/etc/pve/nodes/{node}/{folder}/{GuestId.of(sid).number}.conf"
 
 
 def _forgetting(keys: str, conf: str) -> tuple[str, ...]:
@@ -233,7 +233,7 @@ def _restore(sid: str) -> str:
 
 def _end_of_upid(sid: str, user: str) -> str:
     """Return the end of the task id of a restore to that number by that user or token."""
-    return f":{_restore(sid)}:{sid.partition(':')[2]}:{user}:"
+    return f":{_restore(sid)}:{GuestId.of(sid).number}:{user}:"
 
 
 def _tool(sid: str) -> str:

@@ -116,7 +116,7 @@ def _restores(observer: Observer, backups: Backups) -> Answer:
         node = terms.node or (rows[guest.sid].node if guest.sid in rows else next(iter(site.nodes.names)))
         if not (backups_of := backups.of(guest.sid, node, deadline(READ))):
             continue  # ask_backups() reports guests without a backup
-        copy = f"{guest.sid.partition(':')[0]}:{terms.ids[0]}"
+        copy = str(GuestId(GuestId.of(guest.sid).kind, str(terms.ids[0])))
         if backups_of[0].key and not backups.key_on(site.nodes[node], deadline(READ)):
             raise SiteError(f"the backup of {guest.sid} is encrypted, and {node} has no key to read its configuration")
         settings = backups.settings(backups_of[0], node, deadline(READ))
@@ -130,4 +130,4 @@ def _restores(observer: Observer, backups: Backups) -> Answer:
 
 
 def _path(sid: str) -> str:
-    return f"/vms/{sid.partition(':')[2]}"
+    return f"/vms/{GuestId.of(sid).number}"

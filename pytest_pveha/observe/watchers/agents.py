@@ -7,6 +7,7 @@ from typing import Final
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError
 from pytest_pveha.handles.agent import AgentAway, Inside
 from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.terms.guest_id import GuestId
 
 EVERY: Final = 4
 """Seconds between two questions to a guest: seldom enough for the API, and often enough to see an outage of five
@@ -71,4 +72,4 @@ class AgentProbe:
 
 def _path(sid: str) -> str:
     """Return the guest's path in the API's access control."""
-    return f"/vms/{sid.partition(':')[2]}"
+    return f"/vms/{GuestId.of(sid).number}"
