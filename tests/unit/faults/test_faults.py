@@ -39,7 +39,6 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.inventory import FAULT_KINDS
 from pytest_pveha.judge import old_plans
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.record.kinds import AboutFault, FaultPlan
 from pytest_pveha.scenario.scenario import Scenario
 
 SAMPLES: tuple[Fault, ...] = (
@@ -138,9 +137,7 @@ def test_an_old_plan_line_is_judged_as_a_new_one(fault: Fault) -> None:
     """Lines of earlier versions do not say what the judge needs to know: it knows the same of them."""
     told = json.loads(json.dumps(planned(fault)))
     del told["about"]["down"], told["about"]["hung"]  # for the rules for every test, which don't judge such lines
-    assert old_plans.about(FaultPlan(f"{fault.kind}-1", told["type"], told["params"])) == AboutFault.from_json(
-        told["about"]
-    )
+    assert old_plans.about(f"{fault.kind}-1", told["type"], told["params"]) == told["about"]
 
 
 @pytest.mark.parametrize(
