@@ -22,6 +22,8 @@ class PduFromNodes(Block):
 
     on: Argv
     """Switches the outlets on. `{secret}` becomes the path of a file with the secret."""
+    off: Argv | None = None
+    """Switches them off. With it, another node can also restart a node that stays dark after a crash."""
     status: Argv
     """Reads only. It is tried on the node before anything is broken."""
     secret: SecretRef | None = None
@@ -48,7 +50,7 @@ class Command(PduDriver):
 
     def connect(self, place: Place) -> CommandPdu:
         way = self.from_nodes
-        from_nodes = None if way is None else FromNodes(way.on, way.status, place.login_file(way.secret))
+        from_nodes = None if way is None else FromNodes(way.on, way.status, place.login_file(way.secret), way.off or ())
         commands = {"off": self.off, "on": self.on, **({"status": self.status} if self.status else {})}
         return CommandPdu(place.node, commands, self.timeout, place.clock, from_nodes)
 

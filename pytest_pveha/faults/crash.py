@@ -1,7 +1,7 @@
 """Crash a node's kernel, or kill or freeze the daemons that feed its watchdog.
 
 The node's own watchdog should reset it, which also heals the fault. If the node doesn't return, we or other nodes reset
-it at its BMC.
+it; see ``resets``.
 """
 
 from __future__ import annotations
@@ -10,23 +10,30 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from pytest_pveha.clock import SECOND, Deadline
-from pytest_pveha.errors import PreflightRefused, ProtocolError, SiteError, Unreachable
+from pytest_pveha.errors import PreflightRefused, SiteError, Unreachable
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, Reach, Undo
 from pytest_pveha.faults.news import BOOTS, CUT_OFF, FENCED, NODE_LOST, News
-from pytest_pveha.faults.resets import BMC, mark, reset_by_others, reset_lost_node
+from pytest_pveha.faults.resets import (
+    LAST_WORD,
+    RESET_ITSELF,
+    SYSRQ,
+    check_reset,
+    mark,
+    reset_by_others,
+    reset_lost_node,
+    takes_sysrq,
+)
 from pytest_pveha.faults.verbs import Broken, Faults, verb
 from pytest_pveha.handles import watchdog
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.shell import into, quote
+from pytest_pveha.handles.shell import all_of, into, quote
 from pytest_pveha.handles.units import bare
 from pytest_pveha.inventory import parse_duration
+from pytest_pveha.inventory.power import means_of
 from pytest_pveha.observe.answer import Answer, no, yes
-from pytest_pveha.observe.identity import own_bmc
 from pytest_pveha.observe.life import answers, booted_anew
 from pytest_pveha.observe.observer import READ, Observer
-
-LAST_WORD = 3.0
-"""Seconds to wait for a command that crashes its own machine, and never answers."""
+from pytest_pveha.observe.operator import ask_operator
 
 LRM_ROUND = 15.0
 """Seconds within which an active LRM writes its status (a round takes 10 s)."""
@@ -49,14 +56,14 @@ LOOKS = 3
 class KernelCrash(Fault):
     """Make a node's kernel panic.
 
-    Blast radius: the node and its guests. Undo: the node restarts by itself, or we reset it at its BMC.
+    Blast radius: the node and its guests. Undo: the node restarts by itself, or we reset it.
     Source: kernel docs admin-guide/sysrq, command ``c``. Root may always write it, whatever kernel.sysrq says.
     """
 
     kind = "kernel-crash"
     family = "process"
     danger = Danger.POWER
-    undo = "if it does not come back, reset the node at its BMC: ipmitool … chassis power reset"
+    undo = "if it does not come back, reset the node, or switch it off and on: ipmitool … chassis power reset"
     takes = 600.0
     news = News(on_victims=("crashed", *BOOTS), anywhere=NODE_LOST, about_victims=FENCED)
     may_reset = True
@@ -72,21 +79,32 @@ class KernelCrash(Fault):
     def reach(self) -> Reach:
         return Reach(frozenset({self.node}), act=Act(resets=frozenset({self.node})))
 
+    def summon(self, observer: Observer) -> None:
+        """Ask the operator to stand by if nothing else would restart the node."""
+        node = _ours(observer, self.node)
+        if not self.returns and node.operator is not None and means_of(node) == "operator":
+            text = f"go to {self.node}, which will crash and need a reset; touch nothing, and say when you stand there."
+            ask_operator(observer, f"{self.tag.split('-', 2)[2]}-ready", text, node.operator)
+
     def preflight(self, observer: Observer) -> None:
-        _preflight(observer, self.node)
-        try:
-            _ours(observer, self.node).command(_read(observer), "test", "-w", "/proc/sysrq-trigger")
-        except ProtocolError as error:
+        node = _ours(observer, self.node)
+        if not self.returns and means_of(node) == "none":
             raise PreflightRefused(
-                f"the kernel of {self.node} takes no sysrq commands (/proc/sysrq-trigger), so it cannot be crashed"
-            ) from error
+                f"{self.node} would stay dark after a crash: its kernel.panic is 0, its watchdog is softdog, and the "
+                f"inventory has no bmc, pdu or operator for it; type `sysctl kernel.panic=10` there"
+            )
+        _preflight(observer, self.node)
+        if not takes_sysrq(observer, node):
+            raise PreflightRefused(
+                f"the kernel of {self.node} takes no sysrq commands ({SYSRQ}), so it cannot be crashed"
+            )
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         return reset_by_others(observer, self.node, kept)
 
     def inject(self, observer: Observer) -> None:
         try:
-            crash = into(quote("echo", "c"), "/proc/sysrq-trigger")
+            crash = into(quote("echo", "c"), SYSRQ)
             _ours(observer, self.node).act(observer.site.clock.deadline(LAST_WORD), "sh", "-c", crash)
         except Unreachable:
             return  # expected: a crashed node doesn't answer
@@ -135,13 +153,13 @@ class DaemonKilled(Fault):
     """Kill a daemon, as the kernel does when memory runs out.
 
     Blast radius: without watchdog-mux, or an active LRM or CRM, the node's watchdog isn't fed and resets it. Undo: that
-    reset; if it doesn't come, a reset at the BMC.
+    reset; if it doesn't come, we reset the node.
     """
 
     kind = "daemon-killed"
     family = "process"
     danger = Danger.POWER
-    undo = "if its watchdog does not, reset the node at its BMC: ipmitool … chassis power reset"
+    undo = "if its watchdog does not, reset the node, or switch it off and on: ipmitool … chassis power reset"
     takes = 360.0
     news = News(on_victims=(*CUT_OFF, "daemon-failed"), anywhere=NODE_LOST, about_victims=FENCED)
     may_reset = True
@@ -168,7 +186,11 @@ class DaemonKilled(Fault):
         _note_daemons(observer, self.node, self.unit, "runs")
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
-        return reset_by_others(observer, self.node, kept)
+        """Let other nodes reset the node at its BMC. Without one it resets itself, unless its watchdog did before."""
+        if _ours(observer, self.node).bmc is not None:
+            return reset_by_others(observer, self.node, kept)
+        runs = all_of(quote("systemctl", "is-active", self.unit), quote("exit", "0"))
+        return DeadMan.on_every(Undo(self.node, (runs, quote("sync", f"{kept}.fired"), quote(*RESET_ITSELF))))
 
     def inject(self, observer: Observer) -> None:
         _ours(observer, self.node).act(_read(observer), "systemctl", "kill", "-s", "KILL", self.unit)
@@ -408,17 +430,12 @@ def _settings(observer: Observer, name: str) -> str:
 
 
 def _preflight(observer: Observer, name: str) -> None:
-    """Return if an active LRM feeds the node's watchdog, and the BMC can reset the node. Records the watchdog's type.
+    """Return if an active LRM feeds the node's watchdog, and the node can be reset. Records the watchdog's type.
 
     Raises:
         PreflightRefused: otherwise.
     """
     node = _ours(observer, name)
-    if node.bmc is None:
-        raise PreflightRefused(
-            f"node {name} has no BMC in the inventory: nothing could reset it if it did not return by itself; add "
-            f"nodes.{name}.bmc"
-        )
     view = observer.look()
     if view.manager is None:
         raise PreflightRefused(f"the HA manager cannot be asked, so nothing was broken: {view.trouble}")
@@ -439,14 +456,11 @@ def _preflight(observer: Observer, name: str) -> None:
             "watchdog": watchdog.identity(node, _read(observer)),
             "kernel.panic": str(watchdog.restarts_after_panic(node, _read(observer))),
         }
-        on = node.bmc.power_state(observer.site.clock.deadline(BMC)).on
-        own = own_bmc(observer, node)
+        check_reset(observer, node)
     except SiteError as error:
         raise PreflightRefused(f"{name} is not broken: {error}") from error
     for what, value in settings.items():
         observer.note(f"{what}/{name}", value, asked, observer.site.clock.now(), "ssh")
-    if not on or own.verdict != "yes":
-        raise PreflightRefused(f"{name} could not be reset: {own.saw if on else 'its BMC says that it is off'}")
     observer.boot_id(node)
     answers(observer, node)
 

@@ -237,6 +237,9 @@ class Fault(ABC):
     proves: ClassVar[str] = ""
     """The kind of fault that it also proves, by other means; empty for its own."""
 
+    means: ClassVar[str] = ""
+    """What takes the victim's power: ``bmc``, ``pdu`` or ``operator``; or ``isolation``, which stands in for that."""
+
     bites_when_seen: ClassVar[bool] = False
     """Whether it takes effect some time after ``inject``, when ``took_effect`` sees it. Other faults take effect at
     once, even if the sign of it, such as a new membership after a cut, comes seconds later."""
@@ -342,6 +345,7 @@ def about(fault: Fault) -> dict[str, Any]:
     nodes = reach.nodes.intersection(of) or reach.nodes  # of others that it may take, only a reset shows that it did
     return {
         "proves": fault.proves or fault.kind,
+        **({"means": fault.means} if fault.means else {}),
         "of": of,
         "down": sorted(reach.guests.down | (frozenset() if reach.act.undone_by else nodes)),
         "hung": sorted(reach.guests.hung | (nodes if reach.act.undone_by else frozenset())),

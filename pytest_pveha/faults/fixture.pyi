@@ -6,6 +6,7 @@ from pytest_pveha.faults import (
     ceph,
     crash,
     guest,
+    isolation,
     mains,
     maintenance,
     network,
@@ -38,6 +39,7 @@ class Faults(Registered):
     guest_moved = guest.guest_moved
     guest_restored = backup_restore.guest_restored
     hang = crash.hang
+    isolation = isolation.isolation
     kernel_crash = crash.kernel_crash
     link_loss = network.link_loss
     mains_cut = mains.mains_cut

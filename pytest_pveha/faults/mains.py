@@ -30,6 +30,7 @@ class MainsCut(Fault):
 
     kind = "mains-cut"
     family = "power"
+    means = "pdu"
     danger = Danger.POWER
     undo = "switch the node's outlets on at the PDU, then the node itself if it stays off"
     takes = 480.0

@@ -25,6 +25,7 @@ class PowerCutByPeer(Fault):
 
     kind = "power-cut-by-peer"
     family = "power"
+    means = "bmc"
     danger = Danger.POWER
     undo = PowerCut.undo
     takes = 360.0

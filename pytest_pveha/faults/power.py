@@ -6,12 +6,14 @@ from dataclasses import dataclass
 
 from pytest_pveha.errors import PreflightRefused, SiteError, Unreachable
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, Reach, Undo
+from pytest_pveha.faults.means import POWER_CUT
 from pytest_pveha.faults.news import POWER_LOST
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
 from pytest_pveha.handles.bmc import Bmc, PowerReading
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import one_of, quote
 from pytest_pveha.handles.site import Site
+from pytest_pveha.inventory.power import means_of
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.identity import own_bmc
 from pytest_pveha.observe.observer import Observer
@@ -41,6 +43,7 @@ class PowerCut(Fault):
 
     kind = "power-cut"
     family = "power"
+    means = "bmc"
     danger = Danger.POWER
     undo = "power the node on at its BMC: ipmitool … chassis power on"
     takes = 360.0
@@ -131,8 +134,12 @@ class PowerCut(Fault):
 
 @verb
 def power_cut(faults: Faults, victim: Node, *, at_most: str = "45 min") -> Broken:
-    """Keep the node without power."""
-    return in_force(faults, PowerCut(victim.name), [victim.name], at_most)
+    """Keep the node without power: by its BMC, PDU or operator. A node that has none of them is isolated instead."""
+    kind = POWER_CUT[means_of(victim)]
+    if kind == PowerCut.kind:
+        return in_force(faults, PowerCut(victim.name), [victim.name], at_most)
+    stand_in: Broken = getattr(faults, kind.replace("-", "_"))(victim, at_most=at_most)
+    return stand_in
 
 
 def rescuers(site: Site, victim: str) -> list[str]:

@@ -29,6 +29,7 @@ class CordPulled(Fault):
 
     kind = "cord-pulled"
     family = "power"
+    means = "operator"
     danger = Danger.POWER
     undo = (
         "an operator plugs all power cords of the node in again, and those of any other node without power, and "

@@ -1,4 +1,7 @@
-"""Reset a node that doesn't return by itself, at its BMC: by us, or by other nodes if we died.
+"""Reset a node that doesn't return by itself: by us, or by other nodes if we died.
+
+A node is reset at its BMC. Without one, it resets itself if its shell still answers; otherwise its PDU or its operator
+does it.
 
 Each reset leaves a file on the other nodes, so that nobody resets the node again while it boots.
 """
@@ -8,12 +11,14 @@ from __future__ import annotations
 from contextlib import suppress
 
 from pytest_pveha.clock import SECOND, Instant
-from pytest_pveha.errors import PreflightRefused, SiteError, Unreachable
+from pytest_pveha.errors import PreflightRefused, ProtocolError, SiteError, Unreachable
 from pytest_pveha.faults.fault import DeadMan, Undo
 from pytest_pveha.faults.repairs import note_repair
 from pytest_pveha.faults.safety.dead_man import ACT, acted, kept_of
 from pytest_pveha.handles.node import UPTIME, Node
-from pytest_pveha.handles.shell import all_of, into, one_of, quote
+from pytest_pveha.handles.shell import ShellLine, all_of, each_of, into, one_of, quote
+from pytest_pveha.observe.identity import own_bmc
+from pytest_pveha.observe.life import answers
 from pytest_pveha.observe.observer import Observer
 
 MEMBERS = "/etc/pve/.members"
@@ -29,36 +34,87 @@ AGAIN = 600.0
 """Seconds between two resets: the slowest servers need nearly ten minutes to boot."""
 
 TRIES = 3
-"""How often a dead-man asks the BMC."""
+"""How often a dead-man asks the BMC or PDU."""
+
+OFF = 10.0
+"""Seconds without power after which a power supply has drained, so that the machine boots when the power returns."""
+
+LAST_WORD = 3.0
+"""Seconds to wait for a command that ends its own machine, and never answers."""
+
+SYSRQ = "/proc/sysrq-trigger"
+"""Root may always write commands to the kernel here, whatever kernel.sysrq says (kernel docs, admin-guide/sysrq)."""
+
+RESET_ITSELF = ("sh", "-c", into(quote("echo", "b"), SYSRQ))
+"""Makes the kernel reset the machine at once, as a watchdog would."""
 
 
 def reset_by_others(observer: Observer, name: str, kept: str) -> DeadMan:
-    """Let two other nodes reset the victim if it isn't back, in other rooms if possible."""
+    """Let two other nodes reset the victim if it isn't back, in other rooms if possible.
+
+    Without a BMC, or a PDU that nodes can switch off and on, no node can do that.
+    """
     site = observer.site
     victim = site.nodes[name]
-    assert victim.bmc is not None
-    command = victim.bmc.from_a_node(f"{kept}.secret", site.clock.deadline(BMC))
-    if not command.reset:
-        raise PreflightRefused(f"the BMC of {name} knows no reset, so no other node could reset it")
+    way = victim.pdu.from_nodes if victim.pdu is not None else None
+    if victim.bmc is not None:
+        command = victim.bmc.from_a_node(f"{kept}.secret", site.clock.deadline(BMC))
+        if not command.reset:
+            raise PreflightRefused(f"the BMC of {name} knows no reset, so no other node could reset it")
+        reset, status, secret = _tried(*command.reset), command.status, command.secret
+    elif way is not None and way.off:
+        on, reads = way.at(f"{kept}.secret")
+        cycle = each_of(_tried(way.off_at(f"{kept}.secret")), quote("sleep", f"{OFF:.0f}"), _tried(on))
+        reset, status, secret = quote("sh", "-c", cycle), (reads,), way.secret()
+    else:
+        return DeadMan.on_every()
     # pmxcfs lists the members (seen on PVE 9.2: "n1": { "id": 1, "online": 1, "ip": …); without quorum do nothing
     script = (
         all_of(quote("test", "-e", _mark(kept)), quote("sleep", f"{AGAIN:.0f}")),  # reset before: may be booting
         one_of(quote("grep", "-q", '"quorate": 1', MEMBERS), quote("exit", "0")),
         all_of(quote("grep", "-q", f'"{name}": {{ "id": [0-9]*, "online": 1', MEMBERS), quote("exit", "0")),
-        all_of(one_of(*[quote(*words) for words in command.reset] * TRIES), into(quote(*UPTIME), _mark(kept))),
+        all_of(reset, into(quote(*UPTIME), _mark(kept))),
     )
     others = sorted(site.nodes - {victim}, key=lambda node: node.room == victim.room)
     undos = tuple(
-        Undo(
-            node.name,
-            script,
-            outlives_reboot=True,
-            secret=command.secret,
-            checks=(command.status,) if command.status else (),
-        )
+        Undo(node.name, script, outlives_reboot=True, secret=secret, checks=(status,) if status else ())
         for node in others
     )
     return DeadMan(undos, min(2, len(undos)))
+
+
+def _tried(*ways: tuple[str, ...]) -> ShellLine:
+    return one_of(*[quote(*words) for words in ways] * TRIES)
+
+
+def check_reset(observer: Observer, node: Node) -> None:
+    """Return if the node's means can reset it, as far as that can be asked beforehand.
+
+    Raises:
+        PreflightRefused: they can't.
+        SiteError: the BMC or PDU doesn't answer.
+    """
+    why = ""
+    if node.bmc is not None:
+        if not node.bmc.power_state(observer.site.clock.deadline(BMC)).on:
+            why = "its BMC says that it is off"
+        elif (own := own_bmc(observer, node)).verdict != "yes":
+            why = own.saw
+    elif node.pdu is not None:
+        why = "its PDU says that its outlets are off, so they are another machine's" * (node.pdu.state() == "off")
+    elif node.operator is None and not takes_sysrq(observer, node):
+        why = f"it has no bmc, pdu or operator in the inventory, and its kernel takes no commands ({SYSRQ})"
+    if why:
+        raise PreflightRefused(f"{node.name} could not be reset: {why}")
+
+
+def takes_sysrq(observer: Observer, node: Node) -> bool:
+    """Whether the node's kernel can be told to crash or to reset."""
+    try:
+        node.command(observer.site.clock.deadline(ACT), "test", "-w", SYSRQ)
+    except ProtocolError:
+        return False
+    return True
 
 
 def reset_lost_node(observer: Observer, name: str, tag: str, *, at_once: bool) -> None:
@@ -76,14 +132,49 @@ def reset_lost_node(observer: Observer, name: str, tag: str, *, at_once: bool) -
         return
     if _booting(observer, _last_reset(observer, name, kept_of(tag))):
         return
-    bmc = observer.site.nodes[name].bmc
-    if bmc is None:
-        raise Unreachable(f"node {name} has no BMC in the inventory; add nodes.{name}.bmc")
-    on = bmc.fresh_power_state(clock.deadline(BMC)).on
-    bmc.set_power("reset" if on else "on", clock.deadline(BMC))
+    done = _reset(observer, observer.site.nodes[name], tag)
     mark(observer, f"reset_sent/{name}")
-    note_repair(observer, f"{name} didn't restart by itself, so it was {'reset' if on else 'switched on'} by its BMC")
+    note_repair(observer, f"{name} didn't restart by itself, so {done}")
     _mark_reset(observer, name, kept_of(tag))
+
+
+def _reset(observer: Observer, node: Node, tag: str) -> str:
+    """Reset the node, and say how.
+
+    Raises:
+        SiteError: that failed, or nothing can reset it.
+    """
+    clock = observer.site.clock
+    if node.bmc is not None:
+        on = node.bmc.fresh_power_state(clock.deadline(BMC)).on
+        node.bmc.set_power("reset" if on else "on", clock.deadline(BMC))
+        return f"it was {'reset' if on else 'switched on'} by its BMC"
+    if _resets_itself(observer, node):
+        return "it was reset over SSH"
+    if node.pdu is not None:
+        try:
+            node.pdu.switch("off")
+            clock.sleep(OFF)
+        finally:  # a command that failed may have been carried out
+            node.pdu.switch("on")
+        return "its PDU switched it off and on"
+    if node.operator is not None:
+        text = f"unless it has started again, press the reset button of {node.name} or switch it off and on."
+        observer.questions.remind(f"{tag.split('-', 2)[2]}-reset", text, node.operator, node.operator.answer_within)
+        return "its operator was asked to reset it"
+    raise Unreachable(f"{node.name} doesn't answer, and has no bmc, pdu or operator in the inventory; reset it by hand")
+
+
+def _resets_itself(observer: Observer, node: Node) -> bool:
+    """Tell the node's kernel to reset, and return whether it could be told."""
+    try:
+        if not answers(observer, node) or not takes_sysrq(observer, node):
+            return False
+    except Unreachable:
+        return False
+    with suppress(Unreachable):  # a node that resets doesn't answer
+        node.act(observer.site.clock.deadline(LAST_WORD), *RESET_ITSELF)
+    return True
 
 
 def mark(observer: Observer, what: str) -> None:

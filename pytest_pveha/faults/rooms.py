@@ -10,6 +10,7 @@ from functools import partial
 from ipaddress import ip_address, ip_network
 from typing import Literal
 
+from pytest_pveha.clock import Instant
 from pytest_pveha.errors import PreflightRefused, SiteError
 from pytest_pveha.faults import rules
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, GuestLoss, QuorumLoss, Reach, Undo
@@ -33,6 +34,7 @@ from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import ShellLine, one_of, quote
 from pytest_pveha.inventory import parse_duration
+from pytest_pveha.inventory.power import means_of
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.beside import ask_beside
 from pytest_pveha.observe.ceph_map import ASK, told_by
@@ -45,7 +47,7 @@ MON_PORTS = (3300, 6789)
 
 @dataclass(frozen=True, slots=True)
 class RoomPowerCut(Fault):
-    """Cut the power of all nodes of a room at their BMCs, at the same time.
+    """Cut the power of all nodes of a room at the same time: at their BMCs, or else at their PDUs.
 
     Blast radius: those nodes and their guests. Undo: power on.
     """
@@ -53,16 +55,32 @@ class RoomPowerCut(Fault):
     kind = "room-power-cut"
     family = "power"
     danger = Danger.POWER
-    undo = "power each of the nodes on at its BMC: ipmitool … chassis power on"
+    undo = "power each of the nodes on: at its BMC (ipmitool … chassis power on), or else at its PDU"
     takes = 540.0
     news = POWER_LOST
     hits = "nodes"
     bites_when_seen = True
-    undone_at_once = True
 
     nodes: tuple[str, ...]
     by_hand: bool = False
     """Whether operators move the guests, not HA."""
+    by_pdu: tuple[str, ...] = ()
+    """The nodes that have no BMC."""
+
+    @property
+    def undone_at_once(self) -> bool:  # type: ignore[override]
+        return not self.by_pdu  # a node without a BMC is seen to be on only when it has booted
+
+    @property
+    def means(self) -> str:  # type: ignore[override]
+        return "bmc" if not self.by_pdu else "pdu" if not self._by_bmc else "bmc, pdu"
+
+    @property
+    def _by_bmc(self) -> tuple[str, ...]:
+        return tuple(name for name in self.nodes if name not in self.by_pdu)
+
+    def _cut(self, name: str) -> Fault:
+        return MainsCut(name) if name in self.by_pdu else PowerCut(name)
 
     @property
     def reach(self) -> Reach:
@@ -71,15 +89,26 @@ class RoomPowerCut(Fault):
 
     def preflight(self, observer: Observer) -> None:
         for name in self.nodes:
-            PowerCut(name).preflight(observer)
+            self._cut(name).preflight(observer)
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
-        """Let two other nodes switch on each of them, in other rooms if possible."""
+        """Let two other nodes switch on each of them, in other rooms if possible.
+
+        If a PDU has no ``from_nodes`` in the inventory, no node can do that.
+        """
         site = observer.site
         script: list[ShellLine] = []
         secrets: list[tuple[str, str]] = []
         checks: list[tuple[tuple[str, ...], ...]] = []
-        for name in self.nodes:
+        for name in self.by_pdu:
+            pdu = site.nodes[name].pdu
+            if pdu is None or pdu.from_nodes is None:
+                return DeadMan.on_every()
+            on, status = pdu.from_nodes.at(f"{kept}.{name}")
+            script.append(one_of(*[quote(*on)] * TRIES))
+            secrets.append((name, pdu.from_nodes.secret()))
+            checks.append((status,))
+        for name in self._by_bmc:
             command = bmc_of(site.nodes[name]).from_a_node(f"{kept}.{name}", site.clock.deadline(BMC))
             script.append(one_of(*[quote(*words) for words in command.on] * TRIES))
             secrets.append((name, command.secret))
@@ -87,12 +116,14 @@ class RoomPowerCut(Fault):
         return _by_others(observer, self.nodes, script, secrets, checks)
 
     def inject(self, observer: Observer) -> None:
-        _beside(observer, self.nodes, lambda node: bmc_of(node).set_power("off", observer.site.clock.deadline(BMC)))
+        self._note_outlets(observer)
+        _beside(observer, self.nodes, lambda node: self._cut(node.name).inject(observer))
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether each BMC says off twice, 2 s apart, and each node is silent and no member."""
         site, clock = observer.site, observer.site.clock
         for _ in range(2):
+            self._note_outlets(observer)
             if on := self._on(observer):
                 return no(f"the BMC of {', '.join(on)} still says the chassis is on")
             observer.look()
@@ -107,20 +138,35 @@ class RoomPowerCut(Fault):
             return no(f"{', '.join(members)} is off and silent, and still a member")
         changes = [change for name in self.nodes if (change := observer.change(f"chassis/{name}")) is not None]
         bounds = (min(low for low, _ in changes), max(high for _, high in changes)) if changes else None
-        return yes(f"{', '.join(self.nodes)}: BMCs say off twice, silent on all addresses, left the membership", bounds)
+        return yes(f"{', '.join(self.nodes)}: seen off twice, silent on all addresses, left the membership", bounds)
 
     def heal(self, observer: Observer) -> None:
         # always sent, because an off may be pending
-        _beside(observer, self.nodes, lambda node: bmc_of(node).set_power("on", observer.site.clock.deadline(BMC)))
+        _beside(observer, self.nodes, lambda node: self._cut(node.name).heal(observer))
 
     def healed(self, observer: Observer) -> Answer:
-        """Whether all BMCs say on, and still do when no earlier command can be pending."""
+        """Whether all BMCs say on, and still do when no earlier command can be pending; other nodes must answer."""
+        for answer in (self._cut(name).healed(observer) for name in self.by_pdu):
+            if answer.verdict != "yes":
+                return answer
         for pause in (0.0, LINGERING):
             observer.site.clock.sleep(pause)
             on = self._on(observer)
-            if off := [name for name in self.nodes if name not in on]:
+            if off := [name for name in self._by_bmc if name not in on]:
                 return no(f"the BMC of {', '.join(off)} says off")
-        return yes(f"the BMCs of {', '.join(self.nodes)} say on, twice")
+        return yes(f"{', '.join(self.nodes)} have power again")
+
+    def _note_outlets(self, observer: Observer) -> None:
+        """Record the chassis of each node without a BMC: it is on while the node answers."""
+        clock = observer.site.clock
+
+        def ask(name: str) -> tuple[str, Instant, Instant]:
+            asked = clock.now()
+            on = answering(clock, observer.site.nodes[name].addresses)
+            return ("on", asked, clock.now()) if on else ("off", asked, asked)
+
+        for name, seen in (ask_beside(observer, self.by_pdu, ask, every=TWICE) if self.by_pdu else {}).items():
+            observer.note(f"chassis/{name}", *seen, "tcp")
 
     def _on(self, observer: Observer) -> list[str]:
         """Return the nodes whose BMC says on. Asks all at the same time, and records the answers."""
@@ -130,10 +176,10 @@ class RoomPowerCut(Fault):
         def ask(node: Node) -> None:
             readings[node.name] = bmc_of(node).fresh_power_state(clock.deadline(BMC))
 
-        _beside(observer, self.nodes, ask)
-        for name in self.nodes:
+        _beside(observer, self._by_bmc, ask)
+        for name in self._by_bmc:
             note_chassis(observer, name, readings[name])
-        return [name for name in self.nodes if readings[name].on]
+        return [name for name in self._by_bmc if readings[name].on]
 
 
 @verb
@@ -143,7 +189,8 @@ def room_power_cut(faults: Faults, room: Nodes, *, by_hand: bool = False, at_mos
     Args:
         by_hand: operators move the room's guests, even if HA's rules keep them in the room.
     """
-    return in_force(faults, RoomPowerCut(room.names, by_hand), room.names, at_most)
+    by_pdu = tuple(node.name for node in room if means_of(node) == "pdu")
+    return in_force(faults, RoomPowerCut(room.names, by_hand, by_pdu), room.names, at_most)
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,6 +202,7 @@ class FeedCut(Fault):
 
     kind = "feed-cut"
     family = "power"
+    means = "pdu"
     danger = Danger.POWER
     undo = "switch the nodes' outlets on at the PDU, then each node itself if it stays off"
     takes = 540.0
@@ -242,7 +290,7 @@ class FeedCut(Fault):
 def feed_cut(faults: Faults, feed: str, *, at_most: str = "60 min") -> Broken:
     """Keep the nodes that depend on that power feed without mains.
 
-    If one of them has no PDU, cuts the power of all at their BMCs, which stay alive.
+    If one of them has no PDU, cuts the power of all as for a room. BMCs then stay alive.
     """
     site = faults.run.site
     nodes = site.layout.only_feed(feed)

@@ -52,6 +52,14 @@ def add(node: Node, tag: str, *traffic: Traffic, deadline: Deadline) -> None:
             raise ProtocolError(f"node {node.name} has neither nft nor iptables: its network cannot be cut by rules")
 
 
+def add_script(node: Node, tag: str, path: str, *traffic: Traffic, deadline: Deadline) -> tuple[ShellLine, ...]:
+    """Return shell lines that do what ``add`` does. Writes what they read to that path on the node."""
+    if _tool(node, deadline) != "nft":
+        return tuple(quote(*words) for words in _chains(tag, traffic))
+    node.disk.write(path, _ruleset(tag, traffic), deadline)
+    return (quote("nft", "-f", path),)
+
+
 def exist(node: Node, tag: str, deadline: Deadline) -> bool:
     """Return whether the node has rules of that tag."""
     if _tool(node, deadline) == "nft":

@@ -10,6 +10,7 @@ from pytest_pveha.faults.fault import Fault
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import parse_duration
+from pytest_pveha.observe.condition import Condition
 from pytest_pveha.observe.observer import Observer
 
 Broken = AbstractContextManager[None]
@@ -43,6 +44,9 @@ class FaultScenario(Protocol):
         grace: float = ...,
         trial: Callable[[str], Fault] | None = ...,
     ) -> Broken: ...
+
+    def expect(self, condition: Condition, *, within: str) -> None:
+        """Wait until the condition holds, and record that."""
 
     def hold_broken(self, duration: str) -> None:
         """Watch the site until that much time has passed since the present fault was injected."""

@@ -22,11 +22,20 @@ class FromNodes:
     """Only reads, and ends well: each node tries it before anything is broken."""
     secret: Callable[[], str]
     """Returns the text of the file that the commands read, for root alone."""
+    off: tuple[str, ...] = ()
+    """Empty if nodes can't switch the outlets off."""
 
     def at(self, path: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
         """Return the commands to switch on and to read, with the secret's file at that path."""
-        on, status = (tuple(word.replace(SECRET, path) for word in words) for words in (self.on, self.status))
-        return on, status
+        return _with_secret(self.on, path), _with_secret(self.status, path)
+
+    def off_at(self, path: str) -> tuple[str, ...]:
+        """Return the command to switch off, with the secret's file at that path."""
+        return _with_secret(self.off, path)
+
+
+def _with_secret(words: tuple[str, ...], path: str) -> tuple[str, ...]:
+    return tuple(word.replace(SECRET, path) for word in words)
 
 
 class Pdu(Protocol):

@@ -7,7 +7,7 @@ import re
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.disk import Disk, LineRunner
-from pytest_pveha.handles.shell import ShellLine, all_of, each_of, quote, whatever_comes
+from pytest_pveha.handles.shell import ShellLine, all_of, each_of, one_of, quote, whatever_comes
 from pytest_pveha.handles.shell_reading import Reading
 from pytest_pveha.wire.ssh import CommandResult
 
@@ -29,6 +29,13 @@ _MAIN_PID = re.compile(r"MainPID=([0-9]{1,10})")
 FOLDER = "/etc/systemd/system"
 WANTS = f"{FOLDER}/timers.target.wants"
 """The links by which timers start at a boot."""
+_BOOT_WANTS = f"{FOLDER}/multi-user.target.wants"
+"""The links by which services do."""
+_BEFORE_NETWORK = (
+    "DefaultDependencies=no\nAfter=local-fs.target nftables.service\nWants=network-pre.target\n"
+    "Before=network-pre.target network-online.target corosync.service\n"
+)
+"""The place of a firewall in the boot (systemd.special(7), network-pre.target). nftables.service flushes all rules."""
 _ACCURACY = "AccuracySec=100ms"
 """Without this setting a timer may be a minute late (systemd.timer(5), seen)."""
 
@@ -54,6 +61,17 @@ def is_active(unit: str) -> Reading[bool]:
 def acted_for_good(tag: str) -> ShellLine:
     """Return the last line of a script that ``arm_for_good`` starts: it removes the timer for good."""
     return all_of(quote("rm", "-f", f"{WANTS}/{tag}.timer"), quote("sync", WANTS))
+
+
+def only_while_armed(tag: str) -> ShellLine:
+    """Return a line that ends a script unless that timer of ``arm_for_good`` has yet to act."""
+    return one_of(quote("test", "-e", f"{WANTS}/{tag}.timer"), quote("exit", "0"))
+
+
+def gone_from_boots(tag: str) -> tuple[ShellLine, ...]:
+    """Return the lines that remove a service of ``at_boots``. They are correct in any state."""
+    paths = (f"{_BOOT_WANTS}/{tag}.service", f"{FOLDER}/{tag}.service")
+    return quote("rm", "-f", *paths), quote("sync", _BOOT_WANTS, FOLDER), quote("systemctl", "daemon-reload")
 
 
 def giving_back(unit: str) -> tuple[ShellLine, ...]:
@@ -174,14 +192,27 @@ class Units:
         )
         self._act(deadline, line)
 
+    def at_boots(self, tag: str, script: str, deadline: Deadline) -> None:
+        """Make the node run that script at each boot, before its network is up."""
+        about = f"[Unit]\nDescription=keeps up a fault of pytest-pveha until it is healed ({tag})\n{_BEFORE_NETWORK}"
+        service = f"[Service]\nType=oneshot\nExecStart=/bin/sh {script}\n\n[Install]\nWantedBy=multi-user.target\n"
+        self._disk.write(f"{FOLDER}/{tag}.service", f"{about}\n{service}", deadline)
+        self._act(deadline, all_of(quote("systemctl", "enable", f"{tag}.service"), quote("sync", _BOOT_WANTS)))
+
     def disarm(self, tag: str, deadline: Deadline) -> None:
-        """Remove that timer, of either kind, so that it survives no power cut. ProtocolError if it is still active."""
+        """Remove that timer of either kind, or that service of ``at_boots``, so that it survives no power cut.
+
+        ProtocolError if the timer is still active.
+        """
         timer, service = f"{tag}.timer", f"{tag}.service"
         self._ask(deadline, quote("systemctl", "stop", timer, service))
-        if timer in self._disk.names(FOLDER, deadline):
+        files = self._disk.names(FOLDER, deadline)
+        if timer in files:
             link = [f"{WANTS}/{timer}"] if timer in self._disk.names(WANTS, deadline) else []
             self._disk.remove(deadline, *link, f"{FOLDER}/{timer}", f"{FOLDER}/{service}")
             self._act(deadline, quote("systemctl", "daemon-reload"))
+        elif service in files:
+            self._act(deadline, each_of(*gone_from_boots(tag)))
         self._ask(deadline, quote("systemctl", "reset-failed", service))
         if self.active(timer, deadline):
             raise ProtocolError(f"node {self._name}: {timer} is still active")

@@ -62,6 +62,9 @@ class Cluster(Block):
     """Access to the Proxmox VE API."""
     proxmox: bool = True
     """Set it to `false` for a cluster without Proxmox VE."""
+    restarts_after_panic: bool = False
+    """Every node restarts by itself after a kernel panic, by the sysctl `kernel.panic` or a hardware watchdog. Only
+    then do crash tests apply to nodes without `bmc`, `pdu` and `operator`. The node is asked before it is crashed."""
 
 
 class QuorumDevice(Block):

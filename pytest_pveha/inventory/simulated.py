@@ -158,8 +158,8 @@ class SimulatedBmc(Block):
     """Greatest number of sessions at the same time."""
     cipher_zero: bool = False
     """IPMI: cipher suite 0 allows logins without a password."""
-    state: Literal["answering", "hung", "unreachable"] = "answering"
-    """A hung BMC accepts requests and never answers."""
+    state: Literal["answering", "hung", "unreachable", "absent"] = "answering"
+    """A hung BMC accepts requests and never answers. `absent`: the node has no BMC."""
     identity: Literal["own", "wrong", "blank"] = "own"
     """The MAC address and UUID that it shows."""
     owns_watchdog: bool = False
@@ -343,7 +343,7 @@ def simulator_spec(inventory: Inventory, folder: Path = Path()) -> dict[str, Any
                 **_node(simulator, differing.get(name) or SimulatedNode(name=name)),
                 "bmc": {
                     "driver": node.bmc.driver if node.bmc and node.bmc.simulated else "ipmi",
-                    **_bmc(simulator, name),
+                    **simulated_bmc(simulator, name).model_dump(exclude={"node"}),
                 },
             }
             for number, (name, node) in enumerate(inventory.nodes.items(), 1)
@@ -388,11 +388,10 @@ def _node(simulator: Simulator, play: SimulatedNode) -> dict[str, Any]:
     }
 
 
-def _bmc(simulator: Simulator, node: str) -> dict[str, Any]:
-    """How that node's BMC behaves: its own entry, else the one for all."""
+def simulated_bmc(simulator: Simulator, node: str) -> SimulatedBmc:
+    """Return how that node's BMC behaves: its own entry, else the one for all."""
     entries = {entry.node: entry for entry in simulator.bmcs}
-    entry = entries.get(node) or entries.get(None) or SimulatedBmc()
-    return entry.model_dump(exclude={"node"})
+    return entries.get(node) or entries.get(None) or SimulatedBmc()
 
 
 def _ha_of(play: SimulatedGuest) -> dict[str, Any]:

@@ -8,8 +8,9 @@ from typing import Any
 
 from pytest_pveha.errors import UsageError
 from pytest_pveha.faults.catalogue import by_kind
+from pytest_pveha.faults.means import injected
 from pytest_pveha.faults.process import ServiceStopped
-from pytest_pveha.inventory import parse_duration
+from pytest_pveha.inventory import Inventory, parse_duration
 
 WORDS = ("blast", "expected", "breaks", "may", "site_reset", "combined")
 
@@ -51,6 +52,10 @@ class Declared:
         except ValueError as error:
             raise UsageError(f"expected={words['expected']!r}: {error}") from None
         return cls(str(words.get("blast", "")), expected, kinds, may, **flags)
+
+    def on_site(self, inventory: Inventory) -> Declared:
+        """Return the same with the faults that this site's nodes get instead of a power cut."""
+        return replace(self, breaks=injected(self.breaks, inventory), may=injected(self.may, inventory))
 
     def with_another_master(self) -> Declared:
         """Return the same for a test before which another node may be made CRM master; see ``Scenario.hand_over``."""

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 import pytest
 
+from pytest_pveha.faults.means import impossible
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.inventory.power import controls
 from pytest_pveha.inventory.rooms import third_room
 from pytest_pveha.selection.targets import ROLE, corosync_links, feeds, names_switches, only_ring_switch, switches
 
 WORDS = (
-    "backup", "ceph", "even", "feeds", "guests", "links", "live_restore", "losses", "mains", "manual_failover", "nodes",
-    "pbs", "proxmox", "quorum_device", "replication", "restore", "rooms", "second_link", "storages", "switch_hand",
-    "switches", "tiebreaker", "tiebreaker_node",
+    "any_bmc", "backup", "bmcs", "ceph", "even", "feeds", "guests", "links", "live_restore", "losses", "mains",
+    "manual_failover", "nodes", "pbs", "proxmox", "quorum_device", "replication", "restore", "rooms", "second_link",
+    "storages", "switch_hand", "switches", "tiebreaker", "tiebreaker_node",
 )  # fmt: skip
 """The arguments of the marker ``needs``."""
 
@@ -35,6 +38,22 @@ def not_applicable(item: pytest.Item, inventory: InventoryFile) -> str | None:
     if "ceph" in getattr(item, "fixturenames", ()) and inventory.model.ceph is None:
         return "the inventory has no ceph block"
     return None
+
+
+def without_means(kinds: Iterable[str], params: Mapping[str, Any], inventory: InventoryFile) -> str | None:
+    """Return why the nodes that a test may hit lack the power control for one of its faults; None if they have it.
+
+    Args:
+        params: the values that the test is parametrised with.
+    """
+    nodes = inventory.model.nodes
+    victims = set(nodes)
+    if "feed" in params:
+        victims = {name for name, node in nodes.items() if node.feed == (params["feed"],)}
+    elif "room" in params:
+        third = third_room({room: names for room, names in _by_room(inventory).items() if room is not None})
+        victims = {name for name, node in nodes.items() if node.room != third}
+    return next((why for kind in kinds if (why := impossible(kind, inventory.model, victims))), None)
 
 
 def _refuse_unknown(item: pytest.Item) -> None:
@@ -124,12 +143,8 @@ def _missing(item: pytest.Item, needs: dict[str, Any], inventory: InventoryFile)
         return "no node of the inventory stands alone in a third room as the tiebreaker"
     if needs.get("tiebreaker") and inventory.model.quorum_device is None and not _tiebreaker_node(inventory):
         return "the inventory has no quorum_device block, nor a node in a third room"
-    simulator = inventory.model.simulator
-    simulated_mains = simulator is not None and (simulator.pdus or simulator.operator is not None)
-    if needs.get("mains") and not simulated_mains:
-        lacking = [name for name, node in inventory.model.nodes.items() if not (node.pdu or node.operator)]
-        if lacking:
-            return f"the inventory has neither pdu nor operator for {', '.join(lacking)}"
+    if needs.keys() & {"mains", "bmcs", "any_bmc"} and (switchless := _no_switch(needs, inventory)):
+        return switchless
     if needs.get("pbs") and (inventory.model.backup is None or _no_pbs(inventory)):
         return "the inventory has no backup.pbs block"
     if needs.get("restore") and (inventory.model.backup is None or inventory.model.backup.restore is None):
@@ -141,6 +156,18 @@ def _missing(item: pytest.Item, needs: dict[str, Any], inventory: InventoryFile)
     for block in ("ceph", "backup", "quorum_device", "replication", "storages"):
         if needs.get(block) and getattr(inventory.model, block) in (None, {}):
             return f"the inventory has no {block} block"
+    return None
+
+
+def _no_switch(needs: dict[str, Any], inventory: InventoryFile) -> str | None:
+    """Return which power control the test needs and the nodes lack; None if they lack none."""
+    nodes = controls(inventory.model)
+    if needs.get("mains") and (lacking := [name for name, node in nodes.items() if not (node.pdu or node.operator)]):
+        return f"the inventory has neither pdu nor operator for {', '.join(lacking)}"
+    if needs.get("bmcs") and (lacking := [name for name, node in nodes.items() if not node.bmc]):
+        return f"the inventory has no bmc for {', '.join(lacking)}"
+    if needs.get("any_bmc") and not any(node.bmc for node in nodes.values()):
+        return "no node has a bmc in the inventory"
     return None
 
 

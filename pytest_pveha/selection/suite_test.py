@@ -15,7 +15,7 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.events import EVENTS, Event
 from pytest_pveha.scenario.roles import LED
-from pytest_pveha.selection.needs import not_applicable, unprovable
+from pytest_pveha.selection.needs import not_applicable, unprovable, without_means
 from pytest_pveha.selection.waivers import waives
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Finding
@@ -62,24 +62,31 @@ class SuiteTest:
 
     @cached_property
     def declared(self) -> Declared | None:
-        """What the test says that it breaks; None if it only looks.
+        """What the test breaks on this site; None if it only looks.
 
         If the victim must run HA guests, the run may first make another node CRM master.
 
         Raises:
             pytest.UsageError: the mark ``destructive`` has an unknown word or value.
         """
+        if self._marked is None:
+            return None
+        declared = self._marked.on_site(self._inventory.model)
+        if LOST & self.fixtures and self.params.get("victim") in LED:
+            return declared.with_another_master()
+        return declared
+
+    @cached_property
+    def _marked(self) -> Declared | None:
+        """What the test's marker, or its event, says that it breaks."""
         if self.only_looks:
             return None
         marker = self.item.get_closest_marker("destructive")
         kind = self._kind_of_event
         try:
-            declared = kind.declared if kind else Declared.of(marker.kwargs if marker is not None else {})
+            return kind.declared if kind else Declared.of(marker.kwargs if marker is not None else {})
         except UsageError as error:
             raise pytest.UsageError(f"{self.id}: {error}") from None
-        if LOST & self.fixtures and self.params.get("victim") in LED:
-            return declared.with_another_master()
-        return declared
 
     @property
     def of_all_roles(self) -> str:
@@ -113,7 +120,9 @@ class SuiteTest:
     @cached_property
     def not_applicable(self) -> str | None:
         """Why the test does not apply to this site; None if it does."""
-        return not_applicable(self.item, self._inventory)
+        if (why := not_applicable(self.item, self._inventory)) is not None or self._marked is None:
+            return why
+        return without_means(self._marked.breaks, self.params, self._inventory)
 
     @cached_property
     def unprovable(self) -> str | None:

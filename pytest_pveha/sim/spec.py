@@ -43,7 +43,7 @@ _Spec = TypeVar(
 BMC_DRIVERS = ("ipmi", "redfish")
 BMC_VENDORS = ("generic", "idrac", "ilo", "supermicro")
 BMC_PRIVILEGES = ("USER", "OPERATOR", "ADMINISTRATOR")
-BMC_STATES = ("answering", "hung", "unreachable")
+BMC_STATES = ("answering", "hung", "unreachable", "absent")
 BMC_IDENTITIES = ("own", "wrong", "blank")
 WATCHDOGS = {"softdog": "Software Watchdog", "iTCO_wdt": "iTCO_wdt", "ipmi_watchdog": "IPMI"}
 """Watchdog drivers, and how each identifies itself (WDIOC_GETSUPPORT in the kernel's drivers of those names)."""

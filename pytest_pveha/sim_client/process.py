@@ -22,6 +22,7 @@ from typing import Any
 from pytest_pveha.errors import SiteError, UsageError
 from pytest_pveha.inventory import InventoryFile, simulator_spec
 from pytest_pveha.inventory.hardware import Operator, Switch
+from pytest_pveha.inventory.power import controls
 from pytest_pveha.inventory.rules import named_switches
 from pytest_pveha.inventory.simulated import speaks_tls
 from pytest_pveha.inventory.workload import Probe
@@ -214,6 +215,7 @@ def _pdu(node: str, runtime: Path) -> dict[str, Any]:
     outlets = f"http://pdu.pveha.invalid/outlets/{node}"
     from_nodes = {
         "on": [*asked, "--request", "PUT", "--data", "on", outlets],
+        "off": [*asked, "--request", "PUT", "--data", "off", outlets],
         "status": [*asked, outlets],
         "secret": f"file:{runtime / 'pdu-curl'}",
     }
@@ -238,8 +240,8 @@ def _program(name: str, runtime: Path, node: str) -> list[str]:
 
 def _plays_bmc(inventory: InventoryFile, node: str) -> bool:
     """Whether the simulator plays that node's BMC; it plays none of a site's own driver."""
-    block = inventory.model.nodes[node]
-    return block.bmc.simulated if block.bmc is not None else not (block.pdu or block.operator)
+    bmc = inventory.model.nodes[node].bmc
+    return bmc.simulated if bmc is not None else controls(inventory.model)[node].bmc
 
 
 def _plays_pdu(inventory: InventoryFile, node: str) -> bool:

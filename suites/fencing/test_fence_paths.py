@@ -7,7 +7,7 @@ from pytest_pveha.observe import ha
 
 
 @pytest.mark.readiness
-@pytest.mark.needs(nodes=2, proxmox=False)
+@pytest.mark.needs(nodes=2, bmcs=True, proxmox=False)
 def test_every_node_reaches_every_bmc(nodes, run, objectives):
     """Every node reaches every other node's own BMC in time, and may switch its power."""
     run.try_fence_paths(within=objectives.fence_path)

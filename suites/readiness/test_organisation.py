@@ -4,6 +4,7 @@ import pytest
 
 
 @pytest.mark.readiness
+@pytest.mark.needs(any_bmc=True)
 def test_fencing_network_is_apart(checks, run):
     """The BMCs have switches of their own, so that one failure cannot stop both production and fencing."""
     run.check(checks.fence_network())

@@ -35,6 +35,15 @@ def test_power_cut(victim, faults, in_force):
     in_force(faults.power_cut(victim, at_most=LIMIT))
 
 
+@breaks("isolation")
+@pytest.mark.roles("other")
+def test_isolation(victim, guests, faults, run):
+    """A node is isolated, and its watchdog resets it meanwhile."""
+    run.watch(guests)
+    with faults.isolation(victim, at_most="4 min"):
+        run.hold("2 min")
+
+
 @breaks("partition")
 @pytest.mark.roles("other")
 def test_partition(victim, faults, in_force):

@@ -51,7 +51,14 @@ SUITE = HERE / "struck_suite.py"
 LINES = ("fault.plan", "fault.arm", "fault.inject", "fault.effect", "fault.heal", "fault.healed", "fault.close")
 WAYS = ("kill", "kill-both", "abandoned", "sigterm", "ctrl-c", "exception", "disk-full", "unplugged")
 OF_CEPH = ("osd-killed", "osd-lost", "ceph-network-cut", "noout")
+NO_BMCS: dict[str, Any] = {"bmcs": [{"state": "absent"}], "boot_seconds": 60}
+OTHER_MEANS = ("kernel-crash@pdu", "daemon-killed@none", "room-power-cut@pdu")
+"""Faults that are undone in another way on nodes without BMCs."""
 PLAYED: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
+    "isolation": ({}, NO_BMCS),
+    "kernel-crash@pdu": ({}, {**NO_BMCS, "pdus": True}),
+    "daemon-killed@none": ({}, NO_BMCS),
+    "room-power-cut@pdu": (BLOCKS, {**STRETCHED, **NO_BMCS, "pdus": True}),
     "link-loss": ({}, {"links": 2}),
     "bond-member-loss": ({}, {"bonds": {"bond0": {"members": ["eno3", "eno4"], "carries": ["guest"]}}}),
     "cord-pulled": ({}, {"operator": {}}),
@@ -99,7 +106,7 @@ class Case:
     @property
     def test(self) -> str:
         """The test that is struck."""
-        return f"{SUITE}::test_{self.fault.replace('-', '_')}"
+        return f"{SUITE}::test_{self.fault.partition('@')[0].replace('-', '_')}"
 
     @property
     def of(self) -> str:
@@ -110,7 +117,7 @@ class Case:
 def matrix() -> list[Case]:
     """Every cell: after each line, and for a kill also right before it, when the act is done and not yet on record."""
     found = []
-    for fault in sorted(kind.kind for kind in FAULTS.values()):
+    for fault in (*sorted(kind.kind for kind in FAULTS.values()), *OTHER_MEANS):
         for line in (*LINES, *ASKED.get(fault, ())):
             for way in WAYS:
                 if fault in BY_HAND and way in ("abandoned", "unplugged"):

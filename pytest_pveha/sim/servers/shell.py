@@ -207,6 +207,8 @@ class Process:
         if path == generated_files.SYSRQ:
             if text[:1] == "c":
                 self._world.power.panic(self._node, "kernel panic: sysrq triggered crash")
+            elif text[:1] == "b":
+                self._world.power.reset_now(self._node, "sysrq reset")
             return
         self._world.files[self._node.name].write(path, text, append=True)
 

@@ -15,10 +15,11 @@ Types = Callable[[tuple[str, ...], Mapping[str, str]], None]
 
 _PULL = re.compile(r"pull ALL power cords of (\S+) now")
 _PLUG = re.compile(r"put ALL (?:its )?power cords(?: of (\S+))? in again")
+_RESET = re.compile(r"press the reset button of (\S+)")
 _TAKE_OFF = re.compile(r"take switch (.+?) off the network now")
 _PUT_BACK = re.compile(r"put switch (.+?) back on the network")
 _TYPE = re.compile(r"\bon (\S+) type: ([^\n]+)")
-_TASKS = {"pull": _PULL, "plug": _PLUG, "take off": _TAKE_OFF, "put back": _PUT_BACK, "type": _TYPE}
+_TASKS = {"pull": _PULL, "plug": _PLUG, "reset": _RESET, "take off": _TAKE_OFF, "put back": _PUT_BACK, "type": _TYPE}
 """The tasks that they may be given."""
 _ANSWER = re.compile(r"then type: pveha (answer) (\S+) (\S+) (done)", re.IGNORECASE)
 
@@ -55,6 +56,8 @@ class OperatorAtWork:
                 world.power.mains(victim.name, False)
         elif _PLUG.search(text):
             world.power.mains(node, True)
+        elif _RESET.search(text):
+            world.power.reset_now(world.nodes[node], "reset")
         elif switch := _TAKE_OFF.search(text):
             world.switches.set(world.points.ask("unplugged_switch", switch[1]), up=False)
         elif switch := _PUT_BACK.search(text):

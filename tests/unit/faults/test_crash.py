@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import subprocess
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, ClassVar, cast
@@ -61,6 +62,8 @@ class Victim:
     name: str = "n1"
     room: str = "a"
     bmc: Bmc | None = field(default_factory=Bmc)
+    pdu: Any = None
+    operator: Any = None
     bmc_address: None = None
     bmc_system: None = None
     bmc_identity: BmcIdentity = field(default_factory=lambda: BmcIdentity(mac="02:00:00:00:00:01"))
@@ -179,7 +182,6 @@ def test_a_guarded_node_may_be_broken(fault: Fault) -> None:
     [
         ({"lrm": "wait_for_agent_lock"}, "the LRM of n1 is wait_for_agent_lock, so its watchdog guards nothing"),
         ({"clients": False}, "no daemon holds the watchdog of n1 open"),
-        ({"bmc": None}, r"no BMC in the inventory: .*add nodes\.n1\.bmc"),
         ({"bmc": Bmc(on=False)}, "its BMC says that it is off"),
         ({"bmc": Bmc(mac="02:00:00:00:00:02")}, "not n1's own"),
         ({"says": {}}, "can't tell which watchdog it has"),
@@ -193,6 +195,60 @@ def test_an_unguarded_node_is_not_broken(fault: Fault, change: dict[str, Any], w
     with pytest.raises(PreflightRefused, match=why):
         fault.preflight(observer(site))
     assert site.victim.acted == []
+
+
+@dataclass
+class Pdu:
+    """Outlets that write down what they are told."""
+
+    says: str = "on"
+    fails: str = ""
+    told: list[str] = field(default_factory=list)
+
+    def state(self) -> str:
+        return self.says
+
+    def switch(self, to: str) -> None:
+        self.told.append(to)
+        if to == self.fails:
+            raise Unreachable("the PDU did not answer")
+
+
+def without_bmc(pdu: Pdu | None = None) -> Field:
+    site = Field()
+    site.victim.bmc, site.victim.pdu = None, pdu
+    return site
+
+
+def test_a_node_without_power_control_is_crashed_only_if_it_returns() -> None:
+    for fault in (CRASH, KILLED, FROZEN):
+        fault.preflight(observer(without_bmc()))
+    stays_dark = KernelCrash(CRASH.tag, "n1", returns=False)
+    stays_dark.preflight(observer(without_bmc(Pdu())))
+    with pytest.raises(PreflightRefused):
+        stays_dark.preflight(observer(without_bmc()))
+
+
+def test_outlets_that_are_off_belong_to_another_machine() -> None:
+    with pytest.raises(PreflightRefused):
+        CRASH.preflight(observer(without_bmc(Pdu(says="off"))))
+
+
+@pytest.mark.parametrize("fails", ["", "off"])
+def test_a_pdu_that_resets_a_dark_node_always_switches_on_again(fails: str) -> None:
+    site = without_bmc(Pdu(fails=fails))
+    site.answers = False
+    with suppress(Unreachable):
+        KernelCrash(CRASH.tag, "n1", returns=False).heal(observer(site))
+    assert site.victim.pdu.told == ["off", "on"]
+
+
+def test_a_node_without_a_bmc_that_answers_resets_itself() -> None:
+    """Its outlets stay on: nothing proves that they are its own."""
+    site = without_bmc(Pdu())
+    site.victim.active_units = frozenset()
+    KILLED.heal(observer(site))
+    assert (site.victim.acted, site.victim.pdu.told) == (["sh -c echo b > /proc/sysrq-trigger"], [])
 
 
 def test_what_does_not_run_is_not_broken() -> None:

@@ -21,6 +21,7 @@ from pytest_pveha.faults.ceph import CephNetworkCut, NooutSet, OsdKilled, OsdLos
 from pytest_pveha.faults.crash import DaemonKilled, DaemonsFrozen, KernelCrash
 from pytest_pveha.faults.fault import Danger, Fault, Reach, params, planned
 from pytest_pveha.faults.guest import BridgeDown, GuestKilled, GuestMoved
+from pytest_pveha.faults.isolation import Isolation
 from pytest_pveha.faults.mains import MainsCut
 from pytest_pveha.faults.maintenance import Maintenance
 from pytest_pveha.faults.network import LinkLoss, Partition, QdeviceLoss
@@ -50,6 +51,7 @@ SAMPLES: tuple[Fault, ...] = (
     Partition(
         "pveha-0a1b2c3d-partition-3", ("n1", "n2"), ("n3",), (), about_quorum=True, device="10.0.9.9", port=5403
     ),
+    Isolation("pveha-0a1b2c3d-isolation-1", "n1", ("10.0.0.2", "fd00::2"), ("10.0.0.2",), "10.0.9.9", 5403),
     ServiceStopped("n1", "corosync", 812),
     LinkLoss("pveha-0a1b2c3d-link-loss-1", ("n1",), 1, (("n1", "10.1.0.1"), ("n2", "fd01::2"))),
     BondMemberLoss("n1", "bond0", "eno1"),
@@ -137,6 +139,8 @@ def test_an_old_plan_line_is_judged_as_a_new_one(fault: Fault) -> None:
     """Lines of earlier versions do not say what the judge needs to know: it knows the same of them."""
     told = json.loads(json.dumps(planned(fault)))
     del told["about"]["down"], told["about"]["hung"]  # for the rules for every test, which don't judge such lines
+    if told["about"].pop("means", "") == "isolation":
+        return  # no earlier version had it
     assert old_plans.about(f"{fault.kind}-1", told["type"], told["params"]) == told["about"]
 
 

@@ -16,8 +16,11 @@ TEST = "suites/nodes/test_it.py::test_it[other-1]"
 def item(module: str = "pytest_pveha.hooks.fixtures", *, waived: str = "", **marks: dict[str, Any]) -> pytest.Item:
     """A test that uses one fixture, of that module, on a site with a waiver for one test."""
     waiver = SimpleNamespace(test=waived, expires=date.max, reason="a new BMC", owner="J. Doe")
+    nodes = {"n1": SimpleNamespace(bmc="ipmi", pdu=None, operator=None)}
     config = SimpleNamespace(stash=pytest.Stash())
-    config.stash[INVENTORY] = cast("Any", SimpleNamespace(model=SimpleNamespace(waivers=[waiver])))
+    config.stash[INVENTORY] = cast(
+        "Any", SimpleNamespace(model=SimpleNamespace(waivers=[waiver], simulator=None, nodes=nodes))
+    )
     fixture = SimpleNamespace(func=SimpleNamespace(__module__=module))
     made = SimpleNamespace(
         nodeid=TEST,

@@ -14,6 +14,7 @@ from pytest_pveha.sim.servers.shell import STDIN, Invocation, Result
 from pytest_pveha.sim.world.files import FileTrouble
 from pytest_pveha.sim.world.model import Node
 
+_NO_DEVICE = "Could not open device at /dev/ipmi0 or /dev/ipmi/0 or /dev/ipmidev/0: No such file or directory\n"
 _NO_SESSION = "Error: Unable to establish IPMI v2 / RMCP+ session\n"
 _NO_PASSWORD = "> RAKP 2 HMAC is invalid\n"
 _NO_NAME = "RAKP 2 message indicates an error : unauthorized name\n"
@@ -54,6 +55,8 @@ class _Asked:
 @command("ipmitool")
 def _ipmitool(call: Invocation) -> Result:
     if "-H" not in call.args:
+        if call.facts.world.bmc_spec(call.facts.node.name).state == "absent":
+            return Result(1, err=_NO_DEVICE)
         return _answer(call.facts, call.facts.node, tuple(call.args))
     try:
         asked = _asked(call)

@@ -1,0 +1,241 @@
+"""Lose a node that has no power control: cut it off, and keep it out also after its watchdog has reset it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+
+from pytest_pveha.clock import SECOND
+from pytest_pveha.errors import HarmSeen, NoEffect, PreflightRefused, SiteError
+from pytest_pveha.faults import rules
+from pytest_pveha.faults.crash import given_up, on_guard, reset_given_up
+from pytest_pveha.faults.fault import Danger, DeadMan, Fault, QuorumLoss, Reach, Undo
+from pytest_pveha.faults.network import KNET, check_addresses, check_device, check_free
+from pytest_pveha.faults.news import ISOLATED
+from pytest_pveha.faults.safety.dead_man import ACT, kept_of
+from pytest_pveha.faults.verbs import Broken, Faults, FaultScenario, verb
+from pytest_pveha.handles import corosync
+from pytest_pveha.handles.node import WAY, Node
+from pytest_pveha.handles.units import gone_from_boots, only_while_armed
+from pytest_pveha.inventory import parse_duration
+from pytest_pveha.observe import life
+from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
+from pytest_pveha.observe.observer import READ, Observer, View
+from pytest_pveha.terms.finding import carrying, define
+
+RESET = 100.0
+"""Seconds in which a watchdog resets a node without quorum: it takes up to 70, and HA fences the node after 120."""
+
+BOOTS = "15 min"
+"""Time that the slowest servers need to boot."""
+
+NOT_RESET = define(
+    "isolated-node-not-reset",
+    "{subject} was isolated, and its watchdog didn't reset it within {within:duration}, so its guests could run twice",
+    "On {subject}, read “journalctl -u watchdog-mux”, and check the watchdog in /etc/default/pve-ha-manager",
+    ends_test=True,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Isolation(Fault):
+    """Drop every packet between a node and the other nodes, and the quorum device. No power is cut.
+
+    A unit on the node adds the rules again at each boot, but only while the node's dead-man is armed. Only that node is
+    changed. We still reach it, and so do its guests' users until its watchdog resets it.
+
+    Blast radius: the node and its guests. Undo: remove the unit and the rules; a reboot does not.
+    """
+
+    kind = "isolation"
+    family = "network"
+    means = "isolation"
+    danger = Danger.NETWORK
+    undo = (
+        "on the node: rm /etc/systemd/system/multi-user.target.wants/pveha-*-boot.service; "
+        "nft delete table inet TAG (with _ for -), or reboot"
+    )
+    takes = 480.0
+    news = ISOLATED
+    may_reset = True
+    ends_feeding = True  # the LRM feeds its watchdog only after it has renewed its lock (pve-ha-manager, LRM.pm)
+
+    tag: str
+    node: str
+    addresses: tuple[str, ...]
+    """The other nodes' addresses."""
+    ring: tuple[str, ...]
+    """Those on corosync's links. If we come from one of them, it is only here, and only corosync is cut there."""
+    device: str = ""
+    """The quorum device's address. A node that reaches it might get its vote."""
+    port: int = 0
+
+    @property
+    def reach(self) -> Reach:
+        return Reach(frozenset({self.node}), quorum=QuorumLoss(splits=True))
+
+    def preflight(self, observer: Observer) -> None:
+        check_addresses(self.node, self.ring)
+        if self.device:
+            check_device(self.device)
+        check_free(observer, self.tag, (self.node,))
+        site = observer.site
+        if _is_guarded(observer, self.node) and not site.nodes[self.node].watchdog_has_clients(
+            site.clock.deadline(READ)
+        ):
+            raise PreflightRefused(
+                f"no daemon holds the watchdog of {self.node} open, so its guests would run twice if it were isolated; "
+                f"`systemctl status watchdog-mux pve-ha-lrm` there"
+            )
+
+    def dead_man(self, observer: Observer, kept: str) -> DeadMan:
+        """Let the node remove the unit and the rules. Its timer starts anew after the reset."""
+        script = (*gone_from_boots(self._unit), *rules.undo_script(self.tag))
+        return DeadMan.on_every(Undo(self.node, script, outlives_reboot=True))
+
+    def inject(self, observer: Observer) -> None:
+        node, deadline, kept = observer.site.nodes[self.node], observer.site.clock.deadline, kept_of(self.tag)
+        traffic = [rules.Traffic(self.addresses), rules.Traffic(self.ring, KNET)]
+        traffic += [rules.Traffic((self.device,), tcp=self.port)] if self.device else []
+        adding = rules.add_script(node, self.tag, f"{kept}.rules", *traffic, deadline=deadline(ACT))
+        script = "\n".join(("#!/bin/sh", only_while_armed(self.tag), *adding, ""))
+        node.disk.write(f"{kept}.boot", script, deadline(ACT))
+        node.units.at_boots(self._unit, f"{kept}.boot", deadline(ACT))
+        node.act(deadline(ACT), "sh", f"{kept}.boot")
+
+    def took_effect(self, observer: Observer) -> Answer:
+        """Whether the node counts only itself and isn't quorate, and the others miss it."""
+        votes = observer.votes(observer.site.nodes[self.node])
+        if votes.nodes is None:
+            return cant_tell(f"{self.node} does not say how many nodes it counts")
+        if votes.nodes > 1:
+            return no(f"{self.node} still counts {votes.nodes} nodes")
+        view = observer.look()
+        if view.membership is None:
+            return view.unseen()
+        if view.membership.online.get(self.node):
+            return no(f"{self.node} is still a member")
+        return yes(f"{self.node} is isolated, and left the membership; no power was cut")
+
+    def heal(self, observer: Observer) -> None:
+        node, deadline = observer.site.nodes[self.node], observer.site.clock.deadline
+        node.units.disarm(self._unit, deadline(ACT))  # first, because the watchdog may reset the node at any moment
+        rules.remove(node, self.tag, deadline(ACT))
+        reset_given_up(observer, self.node, self.tag)
+
+    def healed(self, observer: Observer) -> Answer:
+        """Whether the node itself says that unit and rules are gone. A silent one may boot with them."""
+        node, deadline = observer.site.nodes[self.node], observer.site.clock.deadline
+        if node.units.listed(f"{self._unit}*", deadline(READ)):
+            return no(f"{self.node} still has the unit {self._unit}")
+        if rules.exist(node, self.tag, deadline(READ)):
+            return no(f"{self.node} still has rules called {self.tag}")
+        if given_up(observer, self.node):
+            return no(f"{self.node} goes on, given up by its watchdog-mux: it must be reset")
+        if not on_guard(observer, self.node):
+            return no(f"{self.node} was reset, and its LRM does not guard its guests again")
+        return yes(f"{self.node} has no rules, and gets none at its next boot")
+
+    @property
+    def _unit(self) -> str:
+        return f"{self.tag}-boot"
+
+
+@verb
+def isolation(faults: Faults, victim: Node, *, at_most: str = "45 min") -> Broken:
+    """Keep the node cut off from the cluster, also across reboots.
+
+    If HA guests run there, its watchdog must reset it. The ``with`` then ends only when the node has booted.
+    """
+    return _isolated(faults.run, victim, parse_duration(at_most))
+
+
+@contextmanager
+def _isolated(run: FaultScenario, victim: Node, at_most: float) -> Iterator[None]:
+    observer, addresses = run.observer, _addresses(run, victim)
+    device = _device(run, victim)
+    guarded, boot_id = _is_guarded(observer, victim.name), observer.boot_id(victim)
+    life.answers(observer, victim)
+
+    def make(tag: str) -> Isolation:
+        return Isolation(tag, victim.name, *addresses, *device)
+
+    with run.break_with(make, Isolation.kind, (victim.name,), at_most):
+        due = observer.incident.broken_at + round(RESET * SECOND) if guarded else None
+        outside = _Outside(observer, victim, boot_id, due)
+        observer.add_listener(outside)
+        try:
+            yield
+            if outside.went_down:
+                run.expect(life.reset(victim), within=BOOTS)
+        finally:
+            observer.remove_listener(outside)
+
+
+@dataclass(eq=False, slots=True)
+class _Outside:
+    """Checks at each look that an isolated node stays out, and that it is reset before HA takes its guests over."""
+
+    observer: Observer
+    victim: Node
+    boot_id: str
+    """Its boot before the fault."""
+    due: int | None
+    """By when (mono ns) its watchdog must have reset it; None if that guards nothing."""
+    went_down: bool = False
+
+    def __call__(self, view: View) -> None:
+        """Return if all is as meant.
+
+        Raises:
+            NoEffect: the node is a member again.
+            HarmSeen: its watchdog didn't reset it. Healing it now keeps its guests from running twice.
+        """
+        observer, name = self.observer, self.victim.name
+        if view.membership is not None and view.membership.quorate and view.membership.online.get(name):
+            raise NoEffect(
+                f"{name} joined the cluster again while it was to be isolated, so nothing is proven; does its "
+                f"firewall remove other rules when it boots?"
+            )
+        if self.due is None or self.went_down or observer.site.clock.now().mono < self.due:
+            return
+        with suppress(SiteError):  # its shell may not be up yet: the next look asks again
+            lives = life.answers(observer, self.victim) or life.answers(observer, self.victim)  # a packet may be lost
+            if lives and observer.boot_id(self.victim) == self.boot_id:
+                finding = NOT_RESET(name, within=RESET)
+                raise carrying(HarmSeen(f"{finding.text}: healed at once, the campaign ends"), finding)
+            self.went_down = True
+
+
+def _addresses(run: FaultScenario, victim: Node) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Return ``Isolation.addresses`` and ``Isolation.ring``. An address that the victim has too is left out.
+
+    Raises:
+        PreflightRefused: we reach the victim through another node, whose Ceph daemons it would then reach too.
+    """
+    site = run.site
+    deadline = site.clock.deadline
+    rings = site.cluster.ring_addresses(deadline(READ))
+    ring = {address for name, addresses in rings.items() if name != victim.name for address in addresses}
+    others = {address for node in run.reached - {victim} for address in node.own_addresses(deadline(READ))}
+    others -= victim.own_addresses(deadline(READ))
+    ours = victim.ask(deadline(READ), WAY).seen_from
+    if ours in others and site.has_ceph:
+        raise PreflightRefused(
+            f"{victim.name} sees us come from {ours}, which is another node, so it can't be isolated from that node; "
+            f"run from a machine that reaches it directly"
+        )
+    return tuple(sorted(others - {ours})), tuple(sorted(ring))
+
+
+def _device(run: FaultScenario, victim: Node) -> tuple[str, int]:
+    """Return the quorum device's address and port; empty without one."""
+    deadline = run.site.clock.deadline
+    return corosync.device_host(victim, deadline(READ)) if corosync.quorum(victim, deadline(READ)).device else ("", 0)
+
+
+def _is_guarded(observer: Observer, name: str) -> bool:
+    """Whether the node's LRM is active, so that its watchdog resets it without quorum."""
+    lrm = observer.site.cluster.manager(observer.site.clock.deadline(READ)).lrms.get(name)
+    return lrm is not None and lrm.guarded

@@ -1,0 +1,61 @@
+"""Which faults a site's power controls allow, and which fault stands in for a power cut. Pure.
+
+Plans, consents and runs all use the kinds that this returns, so a consent always names the fault that is injected.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+from typing import Final
+
+from pytest_pveha.inventory import Inventory
+from pytest_pveha.inventory.power import Means, controls, means_of
+
+POWER_CUT: Final[Mapping[Means, str]] = {
+    "bmc": "power-cut",
+    "pdu": "mains-cut",
+    "operator": "cord-pulled",
+    "none": "isolation",
+}
+"""A node's means → the kind of fault that ``faults.power_cut`` injects there."""
+
+_ONLY_WITH: Final[Mapping[str, tuple[Collection[Means], str]]] = {
+    "power-cut-by-peer": (("bmc",), "a node cuts another one's power at its BMC, and there is none for {nodes}"),
+    "clean-power-off": (("bmc",), "only a BMC switches on a node that shut down, and there is none for {nodes}"),
+    "room-power-cut": (
+        ("bmc", "pdu"),
+        "several nodes lose power at once by BMCs or PDUs, and there is none for {nodes}",
+    ),
+}
+"""Kind of fault → the means that it needs, and why."""
+
+_STAYS_DARK: Final = (
+    "nothing could reset {nodes} after a kernel crash; add a bmc, pdu or operator, or set the sysctl kernel.panic and "
+    "write `restarts_after_panic: true` into the inventory's block cluster"
+)
+_NO_WATCHDOG: Final = "nothing switches the power of {nodes}, and without Proxmox VE no watchdog resets a node"
+
+
+def injected(kinds: Iterable[str], inventory: Inventory) -> tuple[str, ...]:
+    """Return the kinds of fault that a test with these kinds in its marker may inject on this site.
+
+    Roles are bound when a test begins, so this covers the means of all nodes.
+    """
+    used = {means_of(node) for node in controls(inventory).values()}
+    cuts = [kind for means, kind in POWER_CUT.items() if means in used]
+    return tuple(dict.fromkeys(real for kind in kinds for real in (cuts if kind == POWER_CUT["bmc"] else [kind])))
+
+
+def impossible(kind: str, inventory: Inventory, victims: Collection[str]) -> str | None:
+    """Return why that fault can't be injected, or not be undone, on one of these nodes; None if it can on all."""
+    any_control: Collection[Means] = ("bmc", "pdu", "operator")
+    if kind in _ONLY_WITH:
+        enough, why = _ONLY_WITH[kind]
+    elif kind == "kernel-crash" and not inventory.cluster.restarts_after_panic:
+        enough, why = any_control, _STAYS_DARK
+    elif kind == POWER_CUT["bmc"] and not inventory.cluster.proxmox:
+        enough, why = any_control, _NO_WATCHDOG
+    else:
+        return None
+    lacking = [name for name, node in controls(inventory).items() if name in victims and means_of(node) not in enough]
+    return why.format(nodes=", ".join(lacking)) if lacking else None

@@ -1,0 +1,49 @@
+"""What switches a node's power, and which of that a test uses."""
+
+from __future__ import annotations
+
+from typing import Literal, NamedTuple, Protocol
+
+from pytest_pveha.inventory.model import Inventory
+from pytest_pveha.inventory.simulated import simulated_bmc
+
+Means = Literal["bmc", "pdu", "operator", "none"]
+
+
+class Controls(NamedTuple):
+    """Which ways to switch its power a node has."""
+
+    bmc: bool
+    pdu: bool
+    operator: bool
+
+
+class Switched(Protocol):
+    """A node's ``Controls``, or its handle."""
+
+    @property
+    def bmc(self) -> object: ...
+    @property
+    def pdu(self) -> object: ...
+    @property
+    def operator(self) -> object: ...
+
+
+def means_of(node: Switched) -> Means:
+    """Return what takes the node's power in a test, and resets it if it stays dark."""
+    return "bmc" if node.bmc else "pdu" if node.pdu else "operator" if node.operator else "none"
+
+
+def controls(inventory: Inventory) -> dict[str, Controls]:
+    """Return each node's controls, with those that a simulated site supplies.
+
+    A simulated node has a BMC unless the simulator says that it is absent, or the node names only other controls.
+    """
+    simulator, found = inventory.simulator, {}
+    for name, node in inventory.nodes.items():
+        bmc, pdu, operator = node.bmc is not None, node.pdu is not None, node.operator is not None
+        if simulator is not None:
+            bmc = bmc or not (pdu or operator or simulated_bmc(simulator, name).state == "absent")
+            pdu, operator = pdu or simulator.pdus, operator or simulator.operator is not None
+        found[name] = Controls(bmc, pdu, operator)
+    return found

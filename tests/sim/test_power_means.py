@@ -1,0 +1,81 @@
+"""Sites without BMCs lose a node by what they have: a PDU, an operator, or isolation."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+import whole_run
+from whole_run import ROOT, Outcome
+
+SITES = Path(__file__).parent / "sites"
+SUITES = ROOT / "suites"
+NO_BMCS: dict[str, Any] = {"bmcs": [{"state": "absent"}], "boot_seconds": 60}
+FAILBACK, CRASH = SUITES / "nodes" / "test_failback.py", SUITES / "nodes" / "test_kernel_crash.py"
+
+
+def means(outcome: Outcome) -> list[str]:
+    plans = [line.data for line in outcome.journal if line.kind == "fault.plan"]
+    return [plan["about"]["means"] for plan in plans if "means" in plan["about"]]
+
+
+def codes(test: dict[str, Any]) -> set[str]:
+    return {finding["code"] for finding in test["findings"]}
+
+
+@pytest.mark.slow
+def test_isolation_proves_the_failover_to_a_replica() -> None:
+    """The node's watchdog resets it, and it stays out after its boot until it is healed."""
+    ready = f"{SUITES}/readiness/test_readiness.py::test_nodes_are_as_they_are_meant[power-control]"
+    with whole_run.place() as here:
+        failover, both = SUITES / "storage" / "test_replication_failover.py", ("-m", "destructive or readiness")
+        outcome = whole_run.run(SITES / "two-nodes-no-bmc.yml", here, *both, ready, suites=failover)
+    assert (outcome.test("other-1")["verdict"], outcome.exit_code) == ("accepted", 0), outcome.output
+    assert codes(outcome.test("power-control")) == {"power-control"}
+    assert means(outcome) == ["isolation"]
+    assert [event["kind"] for event in outcome.truth if event["kind"] in ("power_off", "watchdog_reset")] == [
+        "watchdog_reset"
+    ]
+
+
+@pytest.mark.slow
+def test_switched_outlets_cut_the_power_and_reset_a_crashed_node() -> None:
+    with whole_run.place() as here:
+        others = (str(CRASH), str(SUITES / "fencing"))
+        outcome = whole_run.run(SITES / "switched-outlets.yml", here, *others, suites=FAILBACK)
+    assert sorted(test["verdict"] for test in outcome.verdict["tests"]) == ["accepted"] * 2 + ["not applicable"] * 2, (
+        outcome.output
+    )
+    assert means(outcome) == ["pdu"]
+    assert [event["on"] for event in outcome.truth if event["kind"] == "mains"] == [False, True] * 2
+
+
+@pytest.mark.proof
+@pytest.mark.parametrize(
+    ("suite", "blocks", "played"),
+    [
+        pytest.param(FAILBACK, {}, {"operator": {}}, id="operator"),
+        pytest.param(CRASH, {}, {"operator": {}}, id="crash-operator"),
+        pytest.param(FAILBACK, {}, {"missing_tools": ["nft"]}, id="iptables"),
+        pytest.param(SUITES / "storage" / "test_ceph_host_loss.py", {"ceph": {}}, {}, id="ceph"),
+        pytest.param(SUITES / "combined", {}, {}, id="combined"),
+        pytest.param(SUITES / "nodes" / "test_hang.py", {}, {}, id="hang"),
+    ],
+)
+def test_other_sites_without_bmcs_are_accepted(suite: Path, blocks: dict[str, Any], played: dict[str, Any]) -> None:
+    with whole_run.place() as here:
+        inventory = here.inventory(blocks, canaries=True, **NO_BMCS, **played)
+        outcome = whole_run.run(inventory, here, "-k", "other-1", suites=suite)
+    assert (outcome.verdict["verdict"], outcome.exit_code) == ("accepted", 0), outcome.output
+
+
+@pytest.mark.proof
+def test_an_isolated_node_that_its_watchdog_does_not_reset_is_rejected_and_healed() -> None:
+    with whole_run.place() as here:
+        inventory = here.inventory(**NO_BMCS, defects=["watchdog-never-bites"])
+        outcome = whole_run.run(inventory, here, suites=FAILBACK)
+        assert here.open_runs() == [], outcome.output
+    assert outcome.test("other-1")["verdict"] == "rejected"
+    assert "isolated-node-not-reset" in codes(outcome.test("other-1"))
+    assert [event["why"] for event in outcome.truth if event["kind"] == "dead"] == ["sysrq reset"]
