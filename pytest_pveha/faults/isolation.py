@@ -30,6 +30,9 @@ RESET = 100.0
 BOOTS = "15 min"
 """Time that the slowest servers need to boot."""
 
+RETURNS = "1 min"
+"""Time to watch after the heal. The node rejoins at once, but tests rely on a boot's time for their measures."""
+
 NOT_RESET = define(
     "isolated-node-not-reset",
     "{subject} was isolated, and its watchdog didn't reset it within {within:duration}, so its guests could run twice",
@@ -171,6 +174,7 @@ def _isolated(run: FaultScenario, victim: Node, at_most: float) -> Iterator[None
                 run.expect(life.reset(victim), within=BOOTS)
         finally:
             observer.remove_listener(outside)
+    run.hold(RETURNS)
 
 
 @dataclass(eq=False, slots=True)

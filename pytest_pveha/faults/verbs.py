@@ -48,6 +48,9 @@ class FaultScenario(Protocol):
     def expect(self, condition: Condition, *, within: str) -> None:
         """Wait until the condition holds, and record that."""
 
+    def hold(self, duration: str) -> None:
+        """Watch the site for that long."""
+
     def hold_broken(self, duration: str) -> None:
         """Watch the site until that much time has passed since the present fault was injected."""
 

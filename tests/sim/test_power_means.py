@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 import whole_run
+from stretched_site import BLOCKS, PLAYED
 from whole_run import ROOT, Outcome
 
 SITES = Path(__file__).parent / "sites"
@@ -67,7 +68,15 @@ def test_other_sites_without_bmcs_are_accepted(suite: Path, blocks: dict[str, An
     with whole_run.place() as here:
         inventory = here.inventory(blocks, canaries=True, **NO_BMCS, **played)
         outcome = whole_run.run(inventory, here, "-k", "other-1", suites=suite)
-    assert (outcome.verdict["verdict"], outcome.exit_code) == ("accepted", 0), outcome.output
+    assert (outcome.verdict["verdict"].split()[0], outcome.exit_code) == ("accepted", 0), outcome.output
+
+
+@pytest.mark.proof
+def test_a_room_loses_power_by_its_pdus() -> None:
+    with whole_run.place() as here:
+        inventory = here.inventory(BLOCKS, **{**PLAYED, **NO_BMCS, "pdus": True})
+        outcome = whole_run.run(inventory, here, "-k", "other-room", suites=SUITES / "stretched" / "test_site_loss.py")
+    assert (outcome.test("other-room")["verdict"], means(outcome)) == ("accepted", ["pdu"]), outcome.output
 
 
 @pytest.mark.proof
