@@ -19,7 +19,7 @@ POWER_CUT: Final[Mapping[Means, str]] = {
 }
 """A node's means → the kind of fault that ``faults.power_cut`` injects there."""
 
-_ONLY_WITH: Final[Mapping[str, tuple[Collection[Means], str]]] = {
+_ONLY_WITH: Final[Mapping[str, tuple[tuple[Means, ...], str]]] = {
     "power-cut-by-peer": (("bmc",), "a node cuts another one's power at its BMC, and there is none for {nodes}"),
     "clean-power-off": (("bmc",), "only a BMC switches on a node that shut down, and there is none for {nodes}"),
     "room-power-cut": (
@@ -48,7 +48,7 @@ def injected(kinds: Iterable[str], inventory: Inventory) -> tuple[str, ...]:
 
 def impossible(kind: str, inventory: Inventory, victims: Collection[str]) -> str | None:
     """Return why that fault can't be injected, or not be undone, on one of these nodes; None if it can on all."""
-    any_control: Collection[Means] = ("bmc", "pdu", "operator")
+    any_control: tuple[Means, ...] = ("bmc", "pdu", "operator")
     if kind in _ONLY_WITH:
         enough, why = _ONLY_WITH[kind]
     elif kind == "kernel-crash" and not inventory.cluster.restarts_after_panic:

@@ -60,12 +60,8 @@ class PowerCut(Fault):
 
     def preflight(self, observer: Observer) -> None:
         node = observer.site.nodes[self.node]
-        if node.bmc is None:
-            raise PreflightRefused(
-                f"node {self.node} has no BMC in the inventory: its power cannot be cut; add nodes.{self.node}.bmc"
-            )
         try:
-            reading = node.bmc.power_state(observer.site.clock.deadline(BMC))
+            reading = bmc_of(node).power_state(observer.site.clock.deadline(BMC))
         except SiteError as error:
             raise PreflightRefused(f"the BMC of {self.node} cannot be used, so nothing was broken: {error}") from error
         note_chassis(observer, self.node, reading)

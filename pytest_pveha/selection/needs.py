@@ -48,7 +48,9 @@ def without_means(kinds: Iterable[str], params: Mapping[str, Any], inventory: In
     """
     nodes = inventory.model.nodes
     victims = set(nodes)
-    if "feed" in params:
+    if str(params.get("victim")) in nodes:
+        victims = {params["victim"]}
+    elif "feed" in params:
         victims = {name for name, node in nodes.items() if node.feed == (params["feed"],)}
     elif "room" in params:
         third = third_room({room: names for room, names in _by_room(inventory).items() if room is not None})

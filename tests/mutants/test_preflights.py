@@ -196,7 +196,7 @@ CASES = (
     Case("plain", "power.py", cut("pve2"), "the BMC of pve2 cannot be used, so nothing was broken: *gave no answer*"),
     Case("plain", "power.py", cut("pve3"), "power is not touched: the BMC reached is not pve3's own: *"),
     Case("plain", "crash.py", crash("pve2"), "pve2 is not broken: *gave no answer*", "kernel-crash"),
-    Case("plain", "crash.py", crash("pve3"), "pve3 could not be reset: the BMC reached is not*", "kernel-crash"),
+    Case("plain", "resets.py", crash("pve3"), "pve3 could not be reset: the BMC reached is not*", "kernel-crash"),
     Case(
         "plain",
         "crash.py",
@@ -281,16 +281,6 @@ CASES = (
         cut("pve1"),
         "whether the site survives this cannot be told, so nothing was broken: node pve2 is unreachable: *",
         meanwhile=stopped_unit("pveproxy", "pve2"),
-    ),
-    Case("four", "power.py", cut("pve2"),
-         "node pve2 has no BMC in the inventory: its power cannot be cut; add nodes.pve2.bmc"),
-    Case(
-        "four",
-        "crash.py",
-        crash("pve2"),
-        "node pve2 has no BMC in the inventory: nothing could reset it if it did not return by itself; add "
-        "nodes.pve2.bmc",
-        "kernel-crash",
     ),
     Case(
         "four",
@@ -468,6 +458,7 @@ ARMING, SAFETY, BROKEN = (
 UNIT, DOOR = "tests/unit/faults/test_crash.py", "tests/mutants/test_preflights.py"
 CORD, NESTED = "tests/unit/faults/test_pulled_cords.py", "tests/crash/test_nested.py"
 SWITCH = "tests/unit/faults/test_switches.py"
+ISOLATED = "tests/unit/faults/test_isolation.py"
 BOND = "tests/unit/faults/test_bonds.py"
 CEPH = "tests/unit/faults/test_ceph.py::test_what_could_go_wrong_is_not_begun"
 ELSEWHERE = {
@@ -530,6 +521,9 @@ ELSEWHERE = {
     "dead_man.py: no dead-man would undo": f"{SAFETY}::test_a_dead_man_that_cannot_be_relied_on_refuses_the_fault",
     "dead_man.py: nodes must be able to undo ": f"{SAFETY}::test_one_of_two_that_could_is_too_few",
     "crash.py: no daemon holds the watchdog of": f"{UNIT}::test_an_unguarded_node_is_not_broken",
+    "crash.py: would stay dark": f"{UNIT}::test_a_node_without_power_control_is_crashed_only_if_it_returns",
+    "isolation.py:preflight": f"{ISOLATED}::test_guests_that_no_watchdog_guards_are_not_isolated",
+    "isolation.py:_addresses": f"{ISOLATED}::test_with_ceph_a_node_that_we_reach_through_another_is_not_isolated",
     "crash.py: takes no sysrq commands": f"{UNIT}::test_what_does_not_run_is_not_broken",
     "resets.py: knows no reset": f"{UNIT}::test_a_bmc_without_a_reset_brings_nobody_back",
     "pulled_cords.py: is silent already": f"{CORD}::test_what_is_dead_already_is_not_pulled",

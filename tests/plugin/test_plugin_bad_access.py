@@ -58,6 +58,7 @@ def wrong_bmc_password(described: Described, place: Path) -> None:
 
 
 def no_bmc(described: Described, place: Path) -> None:
+    """The node would be isolated, and the consent grants only power cuts."""
     for node in described["nodes"].values():
         del node["bmc"]
 
@@ -110,7 +111,7 @@ def unlisted_guest(described: Described, place: Path) -> None:
         (nobody_there, 6, "no API endpoint answered"),
         (changed_host_key, 6, "host key"),
         (wrong_bmc_password, 6, "password"),
-        (no_bmc, 6, "has no BMC in the inventory"),
+        (no_bmc, 6, "faults: network"),
         (endpoints_exchanged, 6, "another node answers"),
         (ssh_exchanged, 6, "is a machine that calls itself pve"),
         (one_bmc_by_two_names, 6, "one and the same BMC, by two names"),

@@ -404,9 +404,9 @@ def test_junit_messages_begin_with_the_verdict(mixed: tuple[Bench, Result]) -> N
 
 
 def test_not_proven_is_6(new_bench: MakeBench) -> None:
-    """A node without BMC, a guest without a probe that can be asked: not proven, nothing broken, exit code 6."""
+    """An operator who never answers, a guest without a probe: not proven, nothing broken, exit code 6."""
     bench = new_bench()
-    bench.file("sim.yml", SITE.replace("{room: a}", "{room: a, operator: {who: hands}}"))
+    bench.file("sim.yml", SITE.replace("{room: a}", "{room: a, operator: {who: hands, answer_within: 5 s}}"))
     bench.suite(
         OUTAGE
         + '''
@@ -419,7 +419,7 @@ def test_unseen(guests, run):
     result = bench.armed()
     assert result.code == 6, result.text
     assert result.verdict["verdict"] == "not proven"
-    assert "node pve1 has no BMC in the inventory" in result.test("test_outage")["reason"]
+    assert "gave no answer" in result.test("test_outage")["reason"]
     assert "has no probe in the inventory; add one under guests.probes" in result.test("test_unseen")["reason"]
     assert "fault.plan" not in result.kinds()
     assert result.last_line().startswith("verdict: NOT PROVEN (SIMULATED).")
