@@ -73,7 +73,7 @@ class RoomPowerCut(Fault):
 
     @property
     def means(self) -> str:  # type: ignore[override]
-        return "bmc" if not self.by_pdu else "pdu" if not self._by_bmc else "bmc, pdu"
+        return "bmc" if not self.by_pdu else "pdu" if not self._by_bmc else "bmc+pdu"
 
     @property
     def _by_bmc(self) -> tuple[str, ...]:
