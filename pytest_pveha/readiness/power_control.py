@@ -13,6 +13,7 @@ from pytest_pveha.readiness.check import check
     "Each node's power can be switched",
     "Add bmc, pdu or operator to the node in the inventory; a switched plug is enough",
     headline="nothing can switch the power of {nodes}, so tests isolate a node instead of cutting its power",
+    short="Power control",
     level="warning",
     about="nodes",
 )

@@ -45,9 +45,8 @@ def test_switched_outlets_cut_the_power_and_reset_a_crashed_node() -> None:
     with whole_run.place() as here:
         others = (str(CRASH), str(SUITES / "fencing"))
         outcome = whole_run.run(SITES / "switched-outlets.yml", here, *others, suites=FAILBACK)
-    assert sorted(test["verdict"] for test in outcome.verdict["tests"]) == ["accepted"] * 2 + ["not applicable"] * 2, (
-        outcome.output
-    )
+    absent = [test["id"] for test in outcome.verdict["tests"] if test["verdict"] == "not applicable"]
+    assert (outcome.exit_code, ["fence_paths" in test for test in absent]) == (0, [True, True]), outcome.output
     assert means(outcome) == ["pdu"]
     assert [event["on"] for event in outcome.truth if event["kind"] == "mains"] == [False, True] * 2
 
