@@ -56,6 +56,9 @@ class TestVerdict:
     findings: tuple[Finding, ...] = ()
     """All that it found, causes first. ``reason`` tells the first of those that have its verdict."""
 
+    means: tuple[str, ...] = ()
+    """How its nodes were lost, if by a power cut or its stand-in: ``bmc``, ``pdu``, ``operator`` or ``isolation``."""
+
     @classmethod
     def of(cls, test: str, title: str, findings: Sequence[Finding], accepted: str = "") -> TestVerdict:
         """Return the verdict that these findings give; ``accepted`` is the reason if none of them counts."""
@@ -85,6 +88,7 @@ class TestVerdict:
                 for phase in self.phases
             ],
             "repaired": list(self.repaired),
+            **({"means": list(self.means)} if self.means else {}),
         }
 
 
@@ -108,6 +112,7 @@ def judged(test: TestFacts, version: int, levels: Levels) -> TestVerdict:
         claims=(*claims, *always_claimed),
         phases=tuple(phases(test)),
         repaired=tuple(dict.fromkeys(test.repairs)),
+        means=tuple(sorted({fault.means for fault in test.faults if fault.means and fault.effect == "yes"})),
     )
 
 

@@ -72,6 +72,8 @@ class FaultRecord:
     one bites by the act: what shows it, such as a new membership after a cut, comes seconds later."""
     ends_feeding: bool = False
     """Its victim feeds no watchdog any more once it has taken effect."""
+    means: str = ""
+    """What took the victim's power, or ``isolation``; empty for other faults."""
     restores: str = ""
     """The guest of which it restores a backup."""
     before: int | None = None
@@ -400,6 +402,7 @@ def _planned(plan: FaultPlan, test: str | None) -> FaultRecord:
         hung=tuple(about.hung),
         bites_when_seen=about.bites_when_seen,
         ends_feeding=about.ends_feeding,
+        means=about.means,
         restores=about.restores or "",
         trial=plan.trial,
         unattended=plan.unattended,

@@ -142,6 +142,7 @@ def _test() -> dict[str, Any]:
                 ),
             },
             "repaired": {"type": "array", "items": _TEXT},
+            "means": {"type": "array", "items": _TEXT},
             "phases": {
                 "type": "array",
                 "items": _object(
@@ -149,7 +150,7 @@ def _test() -> dict[str, Any]:
                 ),
             },
         },
-        optional=("repaired", "findings"),
+        optional=("repaired", "findings", "means"),
     )
 
 

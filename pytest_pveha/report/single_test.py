@@ -11,7 +11,7 @@ from typing import Any, Final
 from markupsafe import Markup
 
 from pytest_pveha.judge.timeline import ProbeTimeline, TestTimeline
-from pytest_pveha.report import badges, margins, svg, words
+from pytest_pveha.report import badges, margins, means, svg, words
 from pytest_pveha.report.paths import matrix
 from pytest_pveha.report.timeline import Gap, gaps, worst_probes
 from pytest_pveha.terms import durations, figures
@@ -62,6 +62,7 @@ class _Test:
             "reason": f"All {len(test['claims'])} claims hold." if accepted else reason,
             "roles": words.clean(timeline.roles) if timeline else [],
             "repaired": test.get("repaired") or [],
+            "means": means.told([test]),
             "has_fault": timeline is None or timeline.has_fault,
             "zero": self._zero(),
             "claims": [self._claim(claim) for claim in claims],

@@ -11,7 +11,7 @@ from typing import Any, Final
 from pytest_pveha.judge import endings
 from pytest_pveha.judge.rules import RULES
 from pytest_pveha.judge.verdict import NOT_RUN
-from pytest_pveha.report import words
+from pytest_pveha.report import means, words
 from pytest_pveha.report.compared import Since, day, since
 from pytest_pveha.report.warnings import Warned, warnings
 from pytest_pveha.terms import durations, left_out
@@ -158,7 +158,7 @@ def summarise(verdict: Mapping[str, Any], environment: Mapping[str, Any], most: 
         afterwards=_afterwards(verdict),
         changed_levels=tuple(f"{row['code']} ({row['level']}): {row['reason']}" for row in verdict["levels"]),
         signature=f"expected from {environment['signer']}" if environment.get("signer") else "none",
-        sentence=words.sentence(_sentence(verdict, tests, names)) + _besides(verdict, len(warned)),
+        sentence=words.sentence(_sentence(verdict, tests, names)) + _besides(verdict, len(warned)) + _isolated(tests),
         failed=failed,
         warnings=warned,
         gaps=_at_most(max(1, most - len(failed)), list(_gaps(verdict, tests))),
@@ -175,6 +175,11 @@ def _question(row: Mapping[str, Any]) -> OwnerQuestion:
     """Return the question. If it is open only because other runs must answer it, that is no mark against this one."""
     outside = row["verdict"] == "not proven" and all(test["verdict"] in _FINE for test in row["tests"])
     return OwnerQuestion(row["question"], NOT_COVERED if outside else row["verdict"], row["reason"])
+
+
+def _isolated(tests: Sequence[Mapping[str, Any]]) -> str:
+    """Return the end of the verdict's sentence if isolation stood in for a power cut."""
+    return f" {means.told(tests)}" if any("isolation" in (test.get("means") or ()) for test in tests) else ""
 
 
 def _besides(verdict: Mapping[str, Any], warned: int) -> str:

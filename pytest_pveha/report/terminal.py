@@ -7,7 +7,7 @@ from typing import Any
 
 from pytest_pveha.record.journal import BY_OTHERS, Line
 from pytest_pveha.record.open_runs import open_faults
-from pytest_pveha.report import coverage, words
+from pytest_pveha.report import coverage, means, words
 from pytest_pveha.report.summary import Open, summarise
 from pytest_pveha.terms import durations, figures
 from pytest_pveha.terms.verdicts import GATE, RUN, UNCOUNTED
@@ -151,6 +151,8 @@ def _test(test: Mapping[str, Any]) -> Iterator[str]:
     met = [claim for claim in test["claims"] if claim["verdict"] == "accepted"]
     for claim, count in words.worst(met):
         yield _row("", _claim(claim) + (f"; the worst of {count}" if count > 1 else ""))
+    if how := means.told([test]):
+        yield _row("", how)
     if repaired := test.get("repaired"):  # verdicts of earlier versions lack it
         more = f"; and {len(repaired) - _SHOWN} more, see verdict.json" if len(repaired) > _SHOWN else ""
         yield _row("", f"repaired by the run: {'; '.join(repaired[:_SHOWN])}{more}")

@@ -295,7 +295,7 @@ class Scenario:
         If the site gives it nothing to look at, it is listed as not proven and decides nothing.
         """
         answer = ask(check.ask, self._observer)
-        if answer.verdict == "not_there" and self._site.cluster.proxmox:
+        if answer.verdict == "not_there":
             line = {"condition": check.title, "within": 0.0, "low": None, "high": None}
             self._observer.write("expect", {**line, "outcome": "not_there", "saw": answer.saw})
             return

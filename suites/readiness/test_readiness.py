@@ -6,6 +6,10 @@ from pytest_pveha.readiness.backups import server_agrees
 from pytest_pveha.readiness.checks import CHECKS, checks_about
 from pytest_pveha.readiness.cluster import brought_home
 
+OF_NODES = [
+    pytest.param(check, marks=pytest.mark.needs(any_bmc=check.name == "bmcs")) for check in checks_about("nodes")
+]
+
 
 @pytest.mark.readiness
 @pytest.mark.parametrize("check", CHECKS, ids=lambda check: check.name)
@@ -28,13 +32,14 @@ def test_storages_are_sound(check, run):
 
 
 @pytest.mark.readiness
-@pytest.mark.parametrize("check", checks_about("nodes"), ids=lambda check: check.name)
+@pytest.mark.parametrize("check", OF_NODES, ids=lambda check: check.name)
 def test_nodes_are_as_they_are_meant(check, checks, run):
     """All nodes run the same versions, are configured as intended, and can take over each other's guests."""
     run.check(checks.of_nodes(check))
 
 
 @pytest.mark.readiness
+@pytest.mark.needs(any_bmc=True)
 def test_nodes_come_back_after_an_outage(checks, run):
     """After a power outage every node that was on switches on by itself."""
     run.check(checks.after_outage())

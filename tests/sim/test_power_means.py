@@ -34,7 +34,8 @@ def test_isolation_proves_the_failover_to_a_replica() -> None:
         outcome = whole_run.run(SITES / "two-nodes-no-bmc.yml", here, *both, ready, suites=failover)
     assert (outcome.test("other-1")["verdict"], outcome.exit_code) == ("accepted", 0), outcome.output
     assert codes(outcome.test("power-control")) == {"power-control"}
-    assert means(outcome) == ["isolation"]
+    assert means(outcome) == outcome.test("other-1")["means"] == ["isolation"]
+    assert "No power was cut" in outcome.output
     assert [event["kind"] for event in outcome.truth if event["kind"] in ("power_off", "watchdog_reset")] == [
         "watchdog_reset"
     ]
