@@ -260,4 +260,8 @@ waivers:
     owner: Platform team
     expires: 2026-06-30
 
+# Findings that count differently here. `pveha explain CODE` prints these lines, and the report shows the reason.
+levels:
+  versions: {level: fail, reason: our change rules forbid mixed versions}
+
 # There is no `simulator` block: with one, the site would be simulated and nothing real touched.
