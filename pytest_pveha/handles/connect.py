@@ -224,6 +224,7 @@ def _ssh(inventory: InventoryFile, name: str, block: NodeBlock, clock: Clock) ->
             host_keys=(block.ssh.host_key,) if block.ssh.host_key else (),
             agent=key is None,
             jump=jump,
+            sudo=block.ssh.sudo,
         ),
         clock,
     )

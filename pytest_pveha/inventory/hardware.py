@@ -28,7 +28,9 @@ class Ssh(Block):
     """How to reach a node's shell."""
 
     user: User = "root"
-    """Login name. Most faults need root."""
+    """Login name. Most faults need root, or `sudo`."""
+    sudo: bool = False
+    """Run every command as root through `sudo -n`. The user needs the rule `USER ALL=(root) NOPASSWD: ALL`."""
     port: Port = 22
     """TCP port of sshd."""
     key_file: FilePath | None = None
@@ -74,7 +76,7 @@ class Node(Block):
     ssh: Ssh = Field(default_factory=Ssh)
     """Access to the node's shell."""
     bmc: Annotated[SerializeAsAny[Bmc] | None, BeforeValidator(Bmc.by_driver)] = None
-    """The management controller that switches the node's power."""
+    """The management controller or fence agent that switches the node's power."""
     pdu: Annotated[SerializeAsAny[Pdu] | None, BeforeValidator(Pdu.by_driver)] = None
     """What switches all outlets of the node. This cuts the power of its BMC too."""
     operator: Operator | None = None

@@ -17,14 +17,17 @@ MARKED = f"echo {_MARK}; echo {_MARK} >&2; "
 """Stands before a POSIX shell's command."""
 
 
-def under_sh(line: str) -> str:
+def under_sh(line: str, shell: str = "sh") -> str:
     """Return the command that runs this line under sh, with the mark, whatever the user's login shell is.
 
     POSIX shells, csh and fish all take a backslash outside quotes for the next character as it is. Inside single quotes
     fish reads some backslashes (fish, "Quotes") and csh replaces ``!`` (csh(1), "History substitution"). csh can't take
     a value of several lines: it reads the second line as a command.
+
+    Args:
+        shell: the words that start sh.
     """
-    return "exec sh -c '" + re.sub(r"['\\!]", r"'\\\g<0>'", MARKED + line) + "'"
+    return f"exec {shell} -c '" + re.sub(r"['\\!]", r"'\\\g<0>'", MARKED + line) + "'"
 
 
 def own(said: bytearray) -> bytes | None:

@@ -50,6 +50,8 @@ _LOG = "pytest_pveha.wire.ssh.transport"
 _ENGLISH = "export LC_ALL=C; "
 """We read the commands' messages, so they must be in English; LC_ALL=C also overrules LANGUAGE (gettext(3)). Not every
 sshd accepts a client's environment (AcceptEnv)."""
+_SUDO = "sudo --preserve-env=SSH_CONNECTION -n sh"
+"""Root's shell. -n never asks for a password; SSH_CONNECTION tells faults which path they must not cut (sudo(8))."""
 _INPUT_POLL_MS = 20
 _REVOKED, _AUTHORITY = "@revoked", "@cert-authority"
 """Markers of a known_hosts file."""
@@ -66,6 +68,7 @@ class SshTarget:
         host_keys: ``TYPE BASE64`` as ``ssh-keyscan`` prints them, instead of ``known_hosts`` or with it.
         agent: whether to offer the keys of the running ssh-agent, after ``key``.
         jump: the host to go through.
+        sudo: whether every command runs as root through sudo.
     """
 
     name: str
@@ -77,6 +80,7 @@ class SshTarget:
     host_keys: tuple[str, ...] = ()
     agent: bool = False
     jump: SshTarget | None = None
+    sudo: bool = False
 
     @property
     def who(self) -> str:
@@ -148,7 +152,7 @@ class Ssh:
 
         Raises:
             Unreachable: no answer within the deadline, or the link died.
-            AuthRefused: host key, user or key; nothing was run.
+            AuthRefused: host key, user, key or sudo; nothing was run.
             ProtocolError: no SSH server, or one that runs no commands.
         """
         for fresh in (False, True):
@@ -244,6 +248,7 @@ class _Link:
         self._socket: socket.socket | None = None
         self._channel: paramiko.Channel | None = None
         self._shell: KeptShell | None = None
+        self._sh = _SUDO if route[-1].sudo else "sh"
         self._hold = Hold()
         self.sent = False
 
@@ -287,6 +292,12 @@ class _Link:
                 transport.set_keepalive(KEEPALIVE_SECONDS)
             if here + 1 < len(self._route):
                 sock = _through(transport, target, self._route[here + 1])
+        if self._route[-1].sudo:
+            # a refusal shows here with its reason; the kept shell would only end
+            try:
+                self.execute("true", None)
+            finally:
+                self.sent = False
 
     def read(self, program: ShellLine) -> tuple[int, bytes, bytes]:
         """Return exit status, stdout and stderr of one program that only reads."""
@@ -295,7 +306,7 @@ class _Link:
         shell, kept = self._shell, self._shell is not None
         if shell is None:
             channel = self._channel = self._transports[-1].open_session(timeout=BACKSTOP)
-            self._start(channel, "sh")
+            self._start(channel, self._sh)
             shell = self._shell = KeptShell(channel, _ENGLISH)
         self._channel = shell.channel
         self.sent = True
@@ -314,7 +325,7 @@ class _Link:
         channel = self._channel = transport.open_session(timeout=BACKSTOP)
         try:
             self.sent = True
-            self._start(channel, login_greeting.under_sh(f"{_ENGLISH}{command}"))
+            self._start(channel, login_greeting.under_sh(f"{_ENGLISH}{command}", self._sh))
             out, err = Stream("stdout"), Stream("stderr")
             _converse(channel, input or b"", out, err)
             status = channel.recv_exit_status()
@@ -327,10 +338,15 @@ class _Link:
             channel.close()
 
     def _own(self, out: Stream, err: Stream, status: int) -> bytes:
-        """Return what the command itself printed. Raises ProtocolError if it never began."""
+        """Return what the command itself printed. Raises AuthRefused or ProtocolError if it never began."""
         if (output := login_greeting.own(out.data)) is not None:
             return output
         said = " ".join(redaction.scrub((out.data + err.data)[-1000:].decode(errors="replace")).split())[-200:]
+        if (target := self._route[-1]).sudo and re.search(r"\bsudo(?:ers)?\b|not allowed to", said):
+            raise AuthRefused(
+                f"{target.who} can't run commands as root without a password ({said}). As root on that node, type: "
+                f"apt-get install sudo; echo '{target.user} ALL=(root) NOPASSWD: ALL' > /etc/sudoers.d/pveha"
+            )
         raise ProtocolError(
             f"{self._route[-1].who} ran another command than ours, or none: it ended with status {status} and said "
             f"{said!r}. Look at that user's shell (getent passwd), at an `exit` in its ~/.bashrc, at command= in its "

@@ -22,6 +22,7 @@ PACKAGES = {
     "corosync-qnetd": "corosync-qnetd",
     "certutil": "libnss3-tools",
     "sshd": "openssh-server",
+    "sudo": "sudo",
     "ssh-keygen": "openssh-client",
     "ipmi_sim": "openipmi",
     "ipmitool": "ipmitool",

@@ -545,3 +545,45 @@ def test_a_node_is_that_host(bench: Bench) -> None:
     assert (told.of(PROCESSES).ages, told.of(PROCESSES).boot_id) == ({}, told.of(BOOT_ID))
     offset = node.clock_offset(within())
     assert abs(offset.offset) <= offset.error + 0.01
+
+
+# --- sudo -------------------------------------------------------------------------------------------------------------
+
+
+def as_sudoer(bench: Bench, rule: str) -> Ssh:
+    """Return a client that logs in as a user with this rule in the host's own sudoers."""
+    if "pveha:" not in bench.host.path("/etc/passwd").read_text():
+        for name, line in (("passwd", "pveha:x:64000:64000::/:/bin/sh"), ("shadow", "pveha:*:20000:0:99999:7:::")):
+            with bench.host.path(f"/etc/{name}").open("a") as file:
+                file.write(f"{line}\n")
+    sudoers = bench.host.path("/etc/sudoers.d/pveha")
+    sudoers.write_text(f"{rule}\n")
+    sudoers.chmod(0o440)
+    return bench.ssh(user="pveha", sudo=True)
+
+
+@real
+@needs("sudo")
+def test_everything_runs_as_root_through_sudo(bench: Bench) -> None:
+    """Commands with input and status, the kept shell, files and testinfra; faults still learn our way to the node."""
+    ssh = as_sudoer(bench, "pveha ALL=(root) NOPASSWD: ALL")
+    node = Node("host", ssh, None, CLOCK, ())
+    done = ssh.run("id -u; cat; exit 3", deadline=within(), acts=True, input=b"it's")
+    assert (done.exit_status, done.stdout, done.stderr) == (3, b"0\nit's", b"")
+    assert [node.command(within(), "id", "-un") for _ in range(2)] == ["root\n"] * 2
+    node.disk.write("/srv/undo.sh", "true\n", within())
+    assert bench.host.path("/srv/undo.sh").stat().st_uid == 0
+    assert node.host.check_output("id -un") == "root"
+    assert node.command(within(), "printenv", "SSH_CONNECTION").split()[2:] == ["10.77.0.61", "22"]
+
+
+@real
+@needs("sudo")
+@pytest.mark.parametrize("rule", ["", "pveha ALL=(root) ALL", "pveha ALL=(root) NOPASSWD: /usr/bin/sh"])
+def test_a_missing_right_to_sudo_gives_one_message(bench: Bench, rule: str) -> None:
+    """It has the rule to add, whichever way the command would have taken."""
+    ssh = as_sudoer(bench, rule)
+    for reads in (True, False):
+        with pytest.raises(AuthRefused, match=r"pveha ALL=\(root\) NOPASSWD: ALL"):
+            ssh.run("echo >>/srv/ran", deadline=within(), reads=reads, acts=not reads)
+    assert bench.count("ran") == 0

@@ -1,4 +1,4 @@
-"""SSH on every node: root with one authorised key, commands only, each in a thread that may wait in site time.
+"""SSH on every node: one authorised key, commands only, each in a thread that may wait in site time.
 
 One event loop in one thread serves all nodes. Keepalives and login timeouts are off, because they would run in real
 time.
@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 import socket
 import threading
 from collections.abc import Callable, Iterator, Mapping
@@ -29,6 +30,9 @@ from pytest_pveha.sim.servers.shell_syntax import is_whole
 log = getLogger(__name__)
 
 USER = "root"
+SUDOER = "pveha"
+"""A second user, who may run everything through sudo. Commands without sudo are not played for this user."""
+_SUDO = r"sudo(?: -\S+)* "
 _INPUT_SECONDS = 30.0
 """Real seconds within which a client's input ends, or counts as endless."""
 _KEX = ("curve25519-sha256", "curve25519-sha256@libssh.org", "ecdh-sha2-nistp256")
@@ -128,7 +132,11 @@ class SshServers:
             process.stderr.write("This account runs commands only.\n")
             process.exit(1)
             return
-        if line == "sh":
+        if process.get_extra_info("username") != USER and not re.match(f"(?:exec )?{_SUDO}", line):
+            process.stderr.write("Permission denied\n")
+            process.exit(1)
+            return
+        if re.fullmatch(f"(?:{_SUDO})?sh", line):
             await self._lines(name, sock, process)
             return
 
@@ -219,7 +227,7 @@ def _host_key(key: Ed25519PrivateKey) -> asyncssh.SSHKey:
 
 
 class _Server(asyncssh.SSHServer):
-    """Lets root log in with the one key."""
+    """Lets root and the sudoer log in with the one key."""
 
     def __init__(self, authorized: asyncssh.SSHKey) -> None:
         self._authorized = authorized
@@ -233,5 +241,5 @@ class _Server(asyncssh.SSHServer):
         return True
 
     def validate_public_key(self, username: str, key: asyncssh.SSHKey) -> bool:
-        """Only the one key, only for root."""
-        return username == USER and key.public_data == self._authorized.public_data
+        """Only the one key, only for these users."""
+        return username in (USER, SUDOER) and key.public_data == self._authorized.public_data
