@@ -5,11 +5,20 @@ from __future__ import annotations
 from typing import Protocol
 
 from pytest_pveha.clock import Deadline
-from pytest_pveha.wire.bmc import AfterOutage, BmcAccess, NodeCommands, PowerCommand, PowerReading, SelEntry
+from pytest_pveha.wire.bmc import (
+    NOT_INSTALLED,
+    AfterOutage,
+    BmcAccess,
+    NodeCommands,
+    PowerCommand,
+    PowerReading,
+    SelEntry,
+)
 from pytest_pveha.wire.bmc_login import ONCE, LoginRefused
 from pytest_pveha.wire.name_lookup import ways
 
 __all__ = [
+    "NOT_INSTALLED",
     "ONCE",
     "AfterOutage",
     "Bmc",
@@ -17,6 +26,7 @@ __all__ = [
     "LoginRefused",
     "NodeCommands",
     "PowerCommand",
+    "PowerOnly",
     "PowerReading",
     "SelEntry",
     "sockets",
@@ -62,6 +72,35 @@ class Bmc(Protocol):
 
     def close(self) -> None:
         """Close all sessions and end all processes."""
+
+
+class PowerOnly:
+    """Base of a client that reads and switches power, and can tell nothing else. No test is refused for that.
+
+    Args:
+        program: what switches the power, for messages.
+    """
+
+    def __init__(self, program: str) -> None:
+        self.program = program
+
+    def identity(self, deadline: Deadline) -> dict[str, str]:
+        return {}
+
+    def sel(self, deadline: Deadline) -> tuple[SelEntry, ...]:
+        return ()
+
+    def access(self, deadline: Deadline) -> BmcAccess:
+        return BmcAccess("", "", None, None)
+
+    def boot_override(self, deadline: Deadline) -> str | None:
+        return None
+
+    def after_outage(self, deadline: Deadline) -> AfterOutage | None:
+        return None
+
+    def close(self) -> None:
+        """Do nothing: there is no session."""
 
 
 def sockets(host: str, port: int) -> frozenset[tuple[str, int]]:

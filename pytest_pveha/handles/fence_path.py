@@ -13,9 +13,10 @@ from dataclasses import dataclass
 
 from pytest_pveha.clock import SECOND, Clock, Instant
 from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles.bmc import NodeCommands
+from pytest_pveha.handles.bmc import NOT_INSTALLED, NodeCommands
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import ShellLine, all_of, quote
+from pytest_pveha.wire import redaction
 from pytest_pveha.wire.ipmi_words import meaning
 from pytest_pveha.wire.ssh import CommandResult
 
@@ -34,7 +35,8 @@ _CURL_REFUSED = 22
 _SSH = 10.0
 """Seconds that SSH itself may take."""
 
-_POWER = re.compile(r"^Chassis Power is (on|off)\s*$", re.MULTILINE)
+_POWER = re.compile(r"^(?:Chassis Power is|Status:) (on|off|ON|OFF)\s*$", re.MULTILINE)
+"""As ipmitool and fence agents print it."""
 _TELLS = {
     "guid": re.compile(r"^System GUID\s*:\s*([0-9A-Fa-f-]{32,36})\s*$", re.MULTILINE),
     "mac": re.compile(r"^MAC Address\s*:\s*([0-9A-Fa-f:]{17})\s*$", re.MULTILINE),
@@ -137,16 +139,20 @@ class FencePath:
         took = (result.answered_at.mono - result.asked_at.mono) / SECOND
         refused = not power and _refused(words[0], status, err)
         silent = status == TIMED_OUT or (not power and _silence(words[0], status, err, took))
+        missing = {NO_SUCH_TOOL: words[0], NOT_INSTALLED: self._commands.program}.get(status, "")
         if status == TIMED_OUT:
             trouble = f"no answer in {seconds} s"
-        elif status == NO_SUCH_TOOL:
-            trouble = f"{words[0]} is not installed there"
+        elif missing:
+            trouble = f"{missing} is not installed there"
         else:
-            trouble = _said(err) or f"{words[0]} ended with status {status} and said nothing we know"
+            trouble = (
+                _said(err)
+                or f"{self._commands.program or words[0]} ended with status {status} and said nothing we know"
+            )
         return BmcReply(
             power,
             silent,
-            words[0] if status == NO_SUCH_TOOL else "",
+            missing,
             "" if power else trouble,
             refused,
             result.asked_at,
@@ -169,7 +175,7 @@ def _bounded(words: tuple[str, ...], seconds: int) -> ShellLine:
 
 def _power(out: str) -> str:
     if match := _POWER.search(out):
-        return match[1]
+        return match[1].lower()
     state = str(_document(out).get("PowerState", "")).casefold()
     return "off" if state == "off" else "on" if state else ""
 
@@ -197,7 +203,7 @@ def _refused(tool: str, status: int, err: str) -> bool:
 
 
 def _said(err: str) -> str:
-    return " ".join(_NOISE.sub("", err).split())[:200]
+    return " ".join(_NOISE.sub("", redaction.scrub(err)).split())[:200]
 
 
 def _least(out: str, status: int, seconds: int, whole: int) -> float:

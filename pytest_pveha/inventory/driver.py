@@ -122,7 +122,7 @@ class Bmc(Driver):
     """The port of a BMC for which the inventory names none."""
 
     driver: str = default
-    """IPMI 2.0 over LAN, Redfish, or the driver of an installed package, which has its own keys."""
+    """IPMI 2.0 over LAN, Redfish, a fence agent, or the driver of an installed package, which has its own keys."""
     address: Address | None = None
     """IP address or name of the BMC."""
     port: Port | None = None

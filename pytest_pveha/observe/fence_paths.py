@@ -16,7 +16,7 @@ from functools import partial
 
 from pytest_pveha.clock import Instant, Task
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.bmc import ONCE, BmcAccess, LoginRefused, NodeCommands
+from pytest_pveha.handles.bmc import ONCE, BmcAccess, LoginRefused, NodeCommands, PowerOnly
 from pytest_pveha.handles.fence_path import STDIN, BmcReply, FencePath
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
@@ -32,7 +32,14 @@ LOOK = 1.0
 _MAY_SWITCH = frozenset({"OPERATOR", "ADMINISTRATOR", "OEM"})
 """Privilege levels that may switch power (IPMI 2.0, appendix G)."""
 
-PACKAGES = {"ipmitool": "ipmitool", "curl": "curl"}
+
+@dataclass(frozen=True, slots=True)
+class Unprovable:
+    """Why a claim about the fence paths can't be proven on this site; empty if it can, or if something is wrong."""
+
+    rights: str = ""
+    time: str = ""
+    identity: str = ""
 
 
 class BmcTurns:
@@ -169,8 +176,8 @@ class _Survey:
             self.known[asked.target].refused = f"our login to {asked.peer} ({asked.reply.trouble})"
 
 
-def survey(observer: Observer, within: float) -> None:
-    """Try every fence path, and write each answer in a ``path`` line.
+def survey(observer: Observer, within: float) -> Unprovable:
+    """Try every fence path, and write each answer in a ``path`` line. Return what fence agents leave open.
 
     Args:
         within: seconds in which a BMC is to answer. The nodes wait for a second longer.
@@ -181,6 +188,29 @@ def survey(observer: Observer, within: float) -> None:
     paths.run()
     for asked in paths.asked:
         _write(observer, paths.known[asked.target], asked, begin)
+    return _unprovable(observer, paths, within)
+
+
+def _unprovable(observer: Observer, paths: _Survey, within: float) -> Unprovable:
+    """Return what stays open only because nodes lack a fence agent, or because agents tell nothing but the power."""
+    nodes = observer.site.nodes
+    agents = {node.name: node.bmc.program for node in nodes if isinstance(node.bmc, PowerOnly)}
+    lacking = [asked for asked in paths.asked if asked.target in agents and asked.reply and asked.reply.missing]
+    tried = [asked for asked in paths.asked if asked not in lacking]
+    replies = [asked.reply for asked in tried if asked.reply is not None and asked.reply.power]
+    if not agents or len(replies) < len(tried):
+        return Unprovable()
+    programs = ", ".join(sorted(set(agents.values())))
+    peers = ", ".join(sorted({asked.peer for asked in lacking}))
+    absent = f"{programs} is not installed on {peers}; there, type: apt-get install fence-agents" if lacking else ""
+    bmcs = [(asked, paths.known[asked.target]) for asked in tried if asked.target not in agents]
+    may = all(_may(known, asked).verdict == "yes" for asked, known in bmcs)
+    own = all(_own(nodes[asked.target], known, asked).verdict == "yes" for asked, known in bmcs)
+    return Unprovable(
+        rights=(absent or f"{programs} can't tell whether its user may switch power") if may else "",
+        time=absent if all(reply.least <= within for reply in replies) else "",
+        identity=f"{programs} can't tell whose power it switches; only a power cut shows that" if own else "",
+    )
 
 
 def _write(observer: Observer, known: _Known, asked: _Asked, begin: Instant) -> None:
@@ -209,7 +239,7 @@ def _answer(known: _Known, asked: _Asked) -> Answer:
     if asked.reply is None:
         return no(known.trouble) if known.denied else cant_tell(asked.trouble or known.trouble)
     if asked.reply.missing:
-        package = PACKAGES.get(asked.reply.missing, asked.reply.missing)
+        package = "fence-agents" if known.commands and known.commands.program else asked.reply.missing
         return cant_tell(f"{asked.reply.trouble}; on {asked.peer} type: apt-get install {package}")
     if asked.reply.refused:
         return no(f"the BMC refused our login ({asked.reply.trouble}); check its user and password; {ONCE}")
@@ -221,6 +251,8 @@ def _answer(known: _Known, asked: _Asked) -> Answer:
 def _own(node: Node, known: _Known, asked: _Asked) -> Answer:
     if asked.reply is None or not asked.reply.power:
         return cant_tell("it did not answer")
+    if isinstance(node.bmc, PowerOnly):
+        return cant_tell(f"{node.bmc.program} can't tell whose power it switches")
     return compared(node, asked.told, known.board)
 
 

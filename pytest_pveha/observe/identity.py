@@ -15,7 +15,7 @@ from pathlib import Path
 from uuid import UUID
 
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.bmc import sockets
+from pytest_pveha.handles.bmc import PowerOnly, sockets
 from pytest_pveha.handles.node import BmcIdentity, Node
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.observer import READ, Observer
@@ -43,11 +43,13 @@ _NOBODY = ("00000000-0000-0000-0000-000000000000", "ffffffff-ffff-ffff-ffff-ffff
 
 
 def own_bmc(observer: Observer, node: Node) -> Answer:
-    """Say whether the BMC at the inventory's address is this node's own."""
+    """Say whether the BMC at the inventory's address is this node's own, or may be used without that proof."""
     if node.bmc is None:
         return cant_tell(f"node {node.name} has no BMC in the inventory")
     if (other := _at_the_same_address(observer, node)) is not None:
         return no(f"the inventory gives {node.name} and {other.name} one and the same BMC, by two names; one is wrong")
+    if isinstance(node.bmc, PowerOnly):
+        return _shown_by_the_cut(node, node.bmc)
     bmc = node.bmc.identity(observer.site.clock.deadline(BMC))
     texts, refusal = _matches(node, bmc, _reached(observer, node, bmc, in_band(observer, node)))
     if refusal is not None:
@@ -68,6 +70,8 @@ def own_bmc(observer: Observer, node: Node) -> Answer:
 
 def compared(node: Node, bmc: Mapping[str, str], seen: Mapping[str, str]) -> Answer:
     """Say whether a BMC's identity matches this node's board. Other nodes are not compared."""
+    if isinstance(node.bmc, PowerOnly):
+        return _shown_by_the_cut(node, node.bmc)
     texts, refusal = _matches(node, bmc, seen)
     if refusal is not None:
         return refusal
@@ -76,6 +80,11 @@ def compared(node: Node, bmc: Mapping[str, str], seen: Mapping[str, str]) -> Ans
     if confirmed := node.bmc_identity.confirmed_by:
         return yes(f"{node.name}'s own BMC: confirmed by {confirmed}")
     return _incomparable(node)
+
+
+def _shown_by_the_cut(node: Node, device: PowerOnly) -> Answer:
+    """Allow a device that tells no identity: faults/wrong_machine.py checks which machine it switched."""
+    return yes(f"{device.program} can't tell whose power it switches; a cut must show that it is {node.name}'s")
 
 
 def _matches(node: Node, bmc: Mapping[str, str], seen: Mapping[str, str]) -> tuple[dict[str, str], Answer | None]:

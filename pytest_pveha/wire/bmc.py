@@ -39,6 +39,12 @@ class NodeCommands:
     """Questions about the BMC itself and our session, to be asked in this order."""
     secret: str = field(repr=False)
     """The text of the file that the commands read, for root alone."""
+    program: str = ""
+    """A program that the commands need and that nodes may lack. There they end with the status NOT_INSTALLED."""
+
+
+NOT_INSTALLED = 69
+"""EX_UNAVAILABLE of sysexits.h."""
 
 
 @dataclass(frozen=True, slots=True)

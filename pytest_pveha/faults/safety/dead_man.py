@@ -18,8 +18,10 @@ from typing import Any
 from pytest_pveha.clock import SECOND, Clock, Deadline
 from pytest_pveha.errors import HealFailed, PreflightRefused, ProtocolError, SiteError
 from pytest_pveha.faults.fault import DeadMan, Undo
+from pytest_pveha.handles.bmc import NOT_INSTALLED
 from pytest_pveha.handles.node import UPTIME, Node, uptime_of
 from pytest_pveha.handles.shell import into, quote
+from pytest_pveha.handles.shell_reading import good
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.units import acted_for_good
 from pytest_pveha.record.operator_questions import WORDS, Question, Said, is_step
@@ -76,6 +78,10 @@ class Fired:
     def to_json(self, fault: str) -> dict[str, Any]:
         """Return the data of its line in the journal."""
         return {"fault": fault, "nodes": [self.node], "low": self.low, "high": self.high}
+
+
+class _LacksProgram(SiteError):
+    """The node doesn't have the optional program that its dead-man would run."""
 
 
 def kept_of(tag: str) -> str:
@@ -180,6 +186,9 @@ class DeadMen:
         Arms them at the same time: on a large site the first would otherwise act before the last is armed. If active
         faults took nodes down, one remaining node suffices for a dead-man that outlives a reboot.
 
+        Nodes without the fence agent that the undo needs don't count. If no node has it, there is no dead-man: then
+        only the supervisor and ``pveha heal`` undo the fault.
+
         Raises:
             PreflightRefused: too few nodes could be armed.
         """
@@ -191,6 +200,7 @@ class DeadMen:
             shunned = self._site.cluster.shunned
             needed = max(1, min(needed, sum(undo.node not in shunned for undo in dead_man.undos)))
         left = list(dead_man.undos)
+        able = len(left)
         one_by_one = any(undo.checks for undo in left)  # all check the same BMC, which may have few sessions
         while left and len(armed) < needed:
             count = 1 if one_by_one else needed - len(armed)
@@ -203,6 +213,9 @@ class DeadMen:
                 try:
                     task.join()
                     armed.append(node)
+                except _LacksProgram:
+                    able -= 1
+                    needed = min(needed, able)
                 except SiteError as error:
                     trouble.append(str(error))
         if needed and not armed:
@@ -227,8 +240,12 @@ class DeadMen:
         once = [acted_for_good(tag)] if undo.outlives_reboot else []  # must not act again after a later reboot
         lines = ("#!/bin/sh", fired, *undo.script, quote("sync", f"{kept}.fired"), *once, "")
         node.disk.write(f"{kept}.sh", "\n".join(lines), deadline)
-        for ways in undo.checks:
-            self._check(node, ways)
+        try:
+            for ways in undo.checks:
+                self._check(node, ways)
+        except _LacksProgram:
+            node.disk.remove(self._deadline(), *(f"{kept}.{ending}" for ending in ("sh", "secret", *dict(undo.more))))
+            raise
         deadline = self._deadline()  # a new one, because checking a whole room's BMCs takes long
         (node.units.arm_for_good if undo.outlives_reboot else node.units.arm)(tag, seconds, f"{kept}.sh", deadline)
         if not node.units.active(f"{tag}.timer", deadline):
@@ -243,7 +260,10 @@ class DeadMen:
             except SiteError:
                 continue
             return
-        node.act(self._deadline(), *last)
+        result = node.ssh.run(quote(*last), deadline=self._deadline(), acts=True)
+        if result.exit_status == NOT_INSTALLED:
+            raise _LacksProgram(node.name)
+        good(node.name, quote(*last), result)
 
     def disarm(self, fault: str, nodes: tuple[str, ...] | None = None) -> list[Fired]:
         """Disarm the fault's dead-men on all nodes that answer. Return those that had acted.

@@ -1,0 +1,247 @@
+"""The driver for fence agents, with ClusterLabs' own agents against devices that these tests start on loopback."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+sys.path.append(str(Path(__file__).parents[1] / "daemons"))
+
+import boards
+
+from pytest_pveha.clock import Deadline, LiveClock
+from pytest_pveha.errors import InventoryError, ProtocolError, SiteError, Unreachable
+from pytest_pveha.handles.bmc import NOT_INSTALLED, Bmc
+from pytest_pveha.handles.driver import BmcDriver, Place
+from pytest_pveha.inventory import load
+from pytest_pveha.wire.bmc_login import RefusedLogins
+
+CLOCK = LiveClock()
+PATH = f"{os.environ['PATH']}:/usr/sbin"
+SECRET = "a-pass-word"
+
+
+def needs(**packages: str) -> pytest.MarkDecorator:
+    """Skip the test if one of these programs is missing."""
+    missing = sorted({package for program, package in packages.items() if not shutil.which(program, path=PATH)})
+    return pytest.mark.skipif(bool(missing), reason=f"apt-get install {' '.join(missing)}")
+
+
+needs_dummy = needs(fence_dummy="fence-agents")
+
+
+@pytest.fixture(autouse=True)
+def _secret(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("FENCE_SECRET", SECRET)
+
+
+def soon() -> Deadline:
+    return CLOCK.deadline(30)
+
+
+def blocks(*bmcs: dict[str, Any]) -> list[BmcDriver]:
+    """Load the inventory of a simulated site whose nodes have these fence agents."""
+    nodes = {f"pve{number}": {"bmc": {"driver": "fence_agent", **bmc}} for number, bmc in enumerate(bmcs, 1)}
+    site = {
+        "site": {"name": "fenced"},
+        "cluster": {"name": "fenced"},
+        "nodes": {"pve1": {}, "pve2": {}, "pve3": {}, **nodes},
+        "objectives": {"tiers": {"gold": {"rto": "6 min"}}},
+        "simulator": {},
+    }
+    model = load(Path("fenced.yml"), json.dumps(site).encode()).model
+    return [node.bmc for node in model.nodes.values() if isinstance(node.bmc, BmcDriver)]
+
+
+def client(**bmc: Any) -> Bmc:
+    return blocks(bmc)[0].connect(Place("pve1", Path(), CLOCK, RefusedLogins(CLOCK)))
+
+
+def dummy(folder: Path, **options: Any) -> Bmc:
+    (folder / "power").write_text("on")
+    return client(agent="fence_dummy", options={"status_file": str(folder / "power"), **options})
+
+
+def scripted(folder: Path, script: str, **keys: Any) -> Bmc:
+    """Return the client of an agent without metadata, which writes the file ``input`` and then runs the script."""
+    agent = folder / "fence_own"
+    agent.write_text(f"#!/bin/sh\ncd {folder}\ncat >input\ngrep -q action=metadata input && exit 1\n{script}\n")
+    agent.chmod(0o755)
+    return client(agent=str(agent), address="127.0.0.1", password="env:FENCE_SECRET", **keys)
+
+
+def off_and_on(bmc: Bmc) -> list[bool]:
+    states = [bmc.power_state(soon()).on]
+    bmc.set_power("off", soon())
+    states.append(bmc.fresh_power_state(soon()).on)
+    bmc.set_power("on", soon())
+    return [*states, bmc.fresh_power_state(soon()).on]
+
+
+def free_port() -> int:
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
+        sock.bind(("127.0.0.1", 0))
+        return int(sock.getsockname()[1])
+
+
+@contextmanager
+def serving(folder: Path, port: int, *words: str) -> Iterator[None]:
+    """Run a daemon until the block ends. The block begins when it has bound its UDP port."""
+    environment = {**os.environ, "PATH": PATH, "SNMP_PERSISTENT_DIR": str(folder / "state"), "MIBS": ""}
+    quiet: dict[str, Any] = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.DEVNULL)
+    with subprocess.Popen(words, cwd=folder, env=environment, **quiet) as daemon:
+        try:
+            deadline = soon()
+            while f"0100007F:{port:04X}" not in Path("/proc/net/udp").read_text():
+                assert daemon.poll() is None
+                assert not deadline.expired()
+                time.sleep(0.02)
+            yield
+        finally:
+            daemon.kill()
+
+
+@needs_dummy
+def test_fence_dummy_is_switched(tmp_path: Path) -> None:
+    """The exit status 2 of ``status`` means off, and a reset leaves the machine on."""
+    bmc = dummy(tmp_path)
+    assert off_and_on(bmc) == [True, False, True]
+    (tmp_path / "power").write_text("off")
+    bmc.set_power("reset", soon())
+    assert (tmp_path / "power").read_text() == "on"
+
+
+@needs(fence_ipmilan="fence-agents", ipmitool="ipmitool", ipmi_sim="openipmi")
+def test_fence_ipmilan_switches_a_bmc(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A wrong password is an error, and never "off"."""
+    port = free_port()
+    boards.describe(tmp_path, "127.0.0.1", port, "a123456789abcdefa123456789abcdef")
+    login = {"address": "127.0.0.1", "port": port, "user": boards.USER, "password": "env:FENCE_SECRET"}
+    bmc = client(agent="fence_ipmilan", **login, options={"lanplus": True, "cipher": 3, "power_wait": 0})
+    with serving(tmp_path, port, *boards.COMMAND):
+        assert off_and_on(bmc) == [True, False, True]
+        monkeypatch.setenv("FENCE_SECRET", "not-the-word")
+        with pytest.raises(ProtocolError):
+            bmc.power_state(soon())
+
+
+@needs(fence_apc_snmp="fence-agents", snmpd="snmpd", snmpget="snmp")
+def test_fence_apc_snmp_switches_both_outlets_of_a_node(tmp_path: Path) -> None:
+    """snmpd plays a PDU with three outlets (PowerNet-MIB, sPDUOutletCtl: 1 is on, 2 is off)."""
+    port, control = free_port(), ".1.3.6.1.4.1.318.1.1.4.4.2.1.3"
+    lines = [f"rwcommunity {SECRET} 127.0.0.1"]
+    lines += [f"override -rw {control}.{outlet} integer 1" for outlet in (1, 2, 3)]
+    (tmp_path / "snmpd.conf").write_text("\n".join(lines) + "\n")
+    pdu = {"agent": "fence_apc_snmp", "address": "127.0.0.1", "port": port, "options": {"power_wait": 0}}
+    pdu["secrets"] = {"community": "env:FENCE_SECRET"}
+    node, second, other = client(**pdu, plug=[1, 2]), client(**pdu, plug=2), client(**pdu, plug=3)
+    with serving(tmp_path, port, "snmpd", "-f", "-C", "-c", "snmpd.conf", "-I", "-smux", f"udp:127.0.0.1:{port}"):
+        node.set_power("off", soon())
+        assert [bmc.power_state(soon()).on for bmc in (node, second, other)] == [False, False, True]
+        commands = node.from_a_node("/dev/stdin", soon())
+        subprocess.run(commands.on[0], input=commands.secret, text=True, env={"PATH": PATH}, check=True)
+        assert second.power_state(soon()).on
+
+
+@needs_dummy
+def test_an_unknown_option_is_refused_before_the_agent_gets_it(tmp_path: Path) -> None:
+    with pytest.raises(ProtocolError, match="status_fiel"):
+        dummy(tmp_path, status_fiel="x").set_power("off", soon())
+    assert (tmp_path / "power").read_text() == "on"
+
+
+@needs(fence_ifmib="fence-agents")
+def test_an_agent_that_only_cuts_a_network_is_refused() -> None:
+    """Its "off" would pass for a power cut."""
+    with pytest.raises(ProtocolError, match="no action reboot"):
+        client(agent="fence_ifmib", address="127.0.0.1", port=free_port(), plug=1).power_state(soon())
+
+
+@needs_dummy
+def test_a_node_switches_with_the_same_options(tmp_path: Path) -> None:
+    """A dead-man reads them from a file, a peer from its standard input. ``status`` succeeds for on and for off."""
+    bmc, file = dummy(tmp_path), tmp_path / "a secret"
+
+    def run(words: tuple[str, ...], text: str = "") -> tuple[int, str]:
+        done = subprocess.run(words, input=text, env={"PATH": PATH}, capture_output=True, text=True, check=False)
+        return done.returncode, done.stdout.strip()
+
+    peer, dead_man = bmc.from_a_node("/dev/stdin", soon()), bmc.from_a_node(str(file), soon())
+    file.write_text(dead_man.secret)
+    assert run(peer.off[0], peer.secret)[0] == 0
+    assert run(dead_man.status[0]) == (0, "Status: OFF")
+    assert run(dead_man.on[0])[0] == 0
+    assert (tmp_path / "power").read_text() == "on"
+
+
+def test_a_node_without_the_agent_says_so() -> None:
+    commands = client(agent="fence_not_there", address="127.0.0.1").from_a_node("/dev/null", soon())
+    assert subprocess.run(commands.status[0], check=False).returncode == NOT_INSTALLED
+    assert "apt-get install fence-agents" in blocks({"agent": "fence_not_there", "address": "127.0.0.1"})[0].unusable()
+
+
+def test_secrets_go_to_standard_input_alone(tmp_path: Path) -> None:
+    """They are in no argument, variable or message. A flag that is false is left out."""
+    script = 'echo "$@" >arguments; env >environment; cat input >&2; tr = " " <input >&2; exit 1'
+    bmc = scripted(tmp_path, script, options={"ssl-insecure": False, "ssl": True, "prompt": "> "})
+    with pytest.raises(ProtocolError) as raised:
+        bmc.power_state(soon())
+    given = ["action=status", "ip=127.0.0.1", "ssl=1", 'prompt="> "', f"password={SECRET}"]
+    assert (tmp_path / "input").read_text().splitlines() == given
+    commands = bmc.from_a_node("file", soon())
+    for shown in (raised.value, commands, *((tmp_path / name).read_text() for name in ("arguments", "environment"))):
+        assert SECRET not in str(shown)
+
+
+def test_the_status_2_of_a_power_command_is_an_error(tmp_path: Path) -> None:
+    with pytest.raises(SiteError):
+        scripted(tmp_path, "exit 2").set_power("off", soon())
+
+
+def test_an_agent_that_hangs_is_killed_with_its_helpers(tmp_path: Path) -> None:
+    """A helper that lived on would hold the agent's output open."""
+    began = time.monotonic()
+    with pytest.raises(Unreachable, match="may have been carried out"):
+        scripted(tmp_path, "sleep 60; true", timeout="200 ms").set_power("on", CLOCK.deadline(0.1))
+    assert time.monotonic() - began < 30
+
+
+@pytest.mark.parametrize(
+    "keys",
+    [
+        {"agent": "reboot"},
+        {"agent": "fence_x; true"},
+        {"options": {"action": "off"}},
+        {"options": {"delay": 30}},
+        {"options": {"ipaddr": "127.0.0.2"}},
+        {"options": {"community": SECRET}},
+        {"options": {"ssl": "1\naction=off"}},
+        {"options": {"a=b": 1}},
+        {"secrets": {"community": SECRET}},
+        {"plug": []},
+        {"address": "pdu.invalid"},  # a simulated site touches nothing real
+    ],
+    ids=str,
+)
+def test_the_inventory_refuses(keys: dict[str, Any]) -> None:
+    with pytest.raises(InventoryError) as raised:
+        blocks({"agent": "fence_apc_snmp", "address": "127.0.0.1", **keys})
+    assert SECRET not in str(raised.value)
+
+
+def test_nodes_may_share_a_device_but_no_plug() -> None:
+    pdu = {"agent": "fence_apc_snmp", "address": "127.0.0.1"}
+    assert len(blocks({**pdu, "plug": 1}, {**pdu, "plug": 2})) == 2
+    with pytest.raises(InventoryError):
+        blocks({**pdu, "plug": 1}, {**pdu, "plug": "1"})

@@ -1,0 +1,67 @@
+"""Whole runs on a simulated site whose nodes are switched by a fence agent, which only this machine has."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+
+import pytest
+from whole_run import Outcome, Place, place, run
+
+pytestmark = pytest.mark.slow
+
+SECRET = "a-fence-secret"
+AGENT = """#!{python} -SI
+import glob, marshal, socket, sys
+
+options = dict(line.rstrip("\\n").split("=", 1) for line in sys.stdin)
+if options.get("password") != {secret!r}:
+    sys.exit(1)
+for wanted in {{"status": [None], "on": [True], "off": [False], "reboot": [False, True]}}[options["action"]]:
+    with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as site:
+        site.connect(glob.glob({sockets!r})[0])
+        site.send(marshal.dumps({{"op": "mains", "node": options["plug"], "on": wanted}}))
+        on = marshal.loads(site.recv(1000))["on"]
+sys.exit(2 if options["action"] == "status" and not on else 0)
+"""
+
+
+def fenced(here: Place, plugs: dict[str, str], *, sudo: bool = False) -> Path:
+    """Return an inventory in which each node's agent switches the outlets of that node."""
+    agent, password = here.folder / "fence_simulated", here.folder / "password"
+    agent.write_text(AGENT.format(python=sys.executable, secret=SECRET, sockets=f"{here.folder}/run/*/*/baton"))
+    agent.chmod(0o700)
+    password.touch(0o600)
+    password.write_text(SECRET)
+    bmc = {"driver": "fence_agent", "agent": str(agent), "address": "127.0.0.1", "password": f"file:{password}"}
+    nodes = {name: {"bmc": {**bmc, "plug": plug}, "ssh": {"sudo": sudo}} for name, plug in plugs.items()}
+    return here.inventory({"nodes": nodes})
+
+
+def codes(test: dict[str, list[dict[str, str]]]) -> set[str]:
+    return {finding["code"] for finding in test["findings"]}
+
+
+def power_loss(here: Place, inventory: Path, *words: str) -> Outcome:
+    return run(inventory, here, "-k", "test_power_loss_of_one_node and other", *words)
+
+
+def test_a_power_loss_through_an_agent_and_sudo_is_accepted() -> None:
+    """No node has the agent, so there is no dead-man. The secret is in no file of the run."""
+    with place() as here:
+        outcome = power_loss(here, fenced(here, {name: name for name in ("pve1", "pve2", "pve3")}, sudo=True))
+        assert outcome.exit_code == 0, outcome.output
+        assert outcome.test("other")["verdict"] == "accepted"
+        assert [line.data["nodes"] for line in outcome.journal if line.kind == "fault.arm"] == [[]]
+        files = (path for path in outcome.folder.rglob("*") if path.is_file())
+        assert not [path.name for path in files if SECRET.encode() in path.read_bytes()]
+
+
+def test_swapped_plugs_are_switched_on_again_at_once() -> None:
+    """The test is invalid, and the site is left as it was found."""
+    with place() as here:
+        outcome = power_loss(here, fenced(here, {"pve1": "pve2", "pve2": "pve3", "pve3": "pve1"}))
+        test = outcome.test("other")
+        assert "wrong-machine" in codes(test), outcome.output
+        assert test["verdict"] == "invalid", outcome.output
+        assert not here.open_runs()
