@@ -28,7 +28,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         "--allowed-signers",
         metavar="FILE",
         type=Path,
-        help="who may sign, in ssh-keygen's format, obtained independently of the run",
+        help="who may sign: a .pub file, or ssh-keygen's list of allowed signers; obtained independently of the run",
     )
     parser.add_argument("--identity", metavar="ID", help="who must have signed; without it, any of the allowed signers")
     parser.add_argument(

@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 
-from pytest_pveha.errors import EvidenceError
 from pytest_pveha.evidence import sshsig
 from pytest_pveha.evidence.manifest import (
     ALLOWED_SIGNERS,
@@ -34,7 +33,8 @@ class SealResult:
 def seal(run_dir: Path, key: Path | None, identity: str | None) -> SealResult:
     """Write the folder's MANIFEST and, if there is a key, MANIFEST.sig and the key's allowed_signers line.
 
-    An earlier signature and timestamp are removed first, so that they never stand beside a new manifest.
+    An earlier signature and timestamp are removed first, so that they never stand beside a new manifest. Without
+    an identity, the key's comment names the signer.
 
     Raises:
         EvidenceError: a manifest can't list the folder, or the key can't sign. Then the manifest stays, unsigned.
@@ -45,10 +45,7 @@ def seal(run_dir: Path, key: Path | None, identity: str | None) -> SealResult:
     simulated = is_plain_file(run_dir / SIMULATED)
     if key is None:
         return SealResult(manifest, signed=False, identity=None, simulated=simulated)
-    if identity is None:
-        raise EvidenceError(
-            "evidence.signing_key is set, but evidence.signer isn't; name who signs, as in ha-team@example.org"
-        )
+    identity = identity or sshsig.owner(key)
     allowed = sshsig.allowed_signers(identity, key)
     signature = sshsig.sign(manifest.read_bytes(), key)
     write_durably(run_dir / ALLOWED_SIGNERS, allowed)

@@ -16,7 +16,7 @@ import shlex
 import signal
 import stat
 import subprocess
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
@@ -40,6 +40,9 @@ _WIDTH = 70
 _MINIMUM_RSA_BITS = 2048
 _IDENTITY = re.compile(r"[A-Za-z0-9][A-Za-z0-9@._+-]*")
 _PUBLIC = re.compile(rb"\s*((?:ssh|ecdsa|sk)-[\w@.-]+) +([A-Za-z0-9+/=]+)(\s|$)")
+_BARE = re.compile(
+    r"^[ \t]*(?P<type>(?:ssh|ecdsa|sk)-[\w@.-]+)[ \t]+(?P<key>AAAA[A-Za-z0-9+/=]+)(?P<comment>.*)", re.MULTILINE
+)
 _PRIVATE = re.compile(rb"(-----BEGIN OPENSSH PRIVATE KEY-----)(.+)(-----END OPENSSH PRIVATE KEY-----)", re.DOTALL)
 _PRINCIPALS = re.compile(r'\s*("[^"]*"|[^\s"#]\S*)')
 _ENVIRONMENT = ("PATH", "TZ", "SSH_SK_PROVIDER")
@@ -130,13 +133,50 @@ def allowed_signers(identity: str, key_path: Path, *, namespace: str = NAMESPACE
     Raises:
         EvidenceError: the key can't be used, or the identity has characters with another meaning in that file.
     """
-    if not _IDENTITY.fullmatch(identity):
+    if not is_identity(identity):
         raise EvidenceError(
             f"the signer identity {identity!r} cannot stand in an allowed_signers file; "
             "use letters, digits and @ . _ + - only, as in ha-team@example.org"
         )
     blob = public_key(key_path)
     return f'{identity} namespaces="{namespace}" {_strings(blob)[0].decode()} {base64.b64encode(blob).decode()}\n'
+
+
+def is_identity(text: str) -> bool:
+    """Return whether the text can name a signer in an allowed_signers file."""
+    return _IDENTITY.fullmatch(text) is not None
+
+
+def owner(key_path: Path) -> str:
+    """Return a name for whoever signs with this key, as ``with_owners`` derives it from its ``.pub`` file.
+
+    Raises:
+        EvidenceError: as for sign.
+    """
+    key = base64.b64encode(public_key(key_path)).decode()
+    for path in (Path(f"{key_path}.pub"), key_path):
+        with suppress(OSError):
+            if (line := _BARE.match(allowed_text(path.read_bytes()))) and line["key"] == key:
+                return _owner(key, line["comment"])
+    return _owner(key, "")
+
+
+def with_owners(allowed: str, identity: str | None = None) -> str:
+    """Return an allowed_signers text in which each bare public key, as in a ``.pub`` file, has an owner.
+
+    That is ``identity``, or else the key's comment, or else a name made from its checksum.
+    """
+
+    def owned(line: re.Match[str]) -> str:
+        name = identity if identity and is_identity(identity) else _owner(line["key"], line["comment"])
+        return f"{name} {line['type']} {line['key']}"
+
+    return _BARE.sub(owned, allowed)
+
+
+def _owner(key: str, comment: str) -> str:
+    comment = comment.strip()
+    return comment if is_identity(comment) else f"key-{hashlib.sha256(key.encode()).hexdigest()[:12]}"
 
 
 def throwaway_key(path: Path, comment: str) -> None:

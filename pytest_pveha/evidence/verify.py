@@ -71,7 +71,7 @@ def verify_run(
     that, and it is not a finding.
 
     Args:
-        allowed_signers: an allowed_signers file that the reader didn't get with the run.
+        allowed_signers: an allowed_signers or ``.pub`` file that the reader didn't get with the run.
         identity: who must have signed; by default anybody in ``allowed_signers``.
         approvers: an allowed_signers file of those who may approve. If given, the run must have an approval.
         timestamp_ca: the certificates of the timestamp authority. If given, the run must have a timestamp.
@@ -126,14 +126,14 @@ def _conclusion(findings: tuple[SealFinding, ...], seal: _Seal, allowed_signers:
             "INTACT, NOT SIGNED: nothing was changed by accident, but anyone could have changed it and sealed it again"
         )
     if allowed_signers is None:
-        return (
-            "INTACT: to check who signed, give the allowed signers that you got by another way (--allowed-signers FILE)"
-        )
+        return "INTACT: to check who signed, give a public key that you got by another way (--allowed-signers FILE)"
     return f"VERIFIED: sealed by {seal.signer}"
 
 
 def _check_seal(run_dir: Path, given: Path | None, identity: str | None) -> _Seal:
     allowed_text = _given(given, "allowed signers")
+    if allowed_text is not None:
+        allowed_text = sshsig.with_owners(allowed_text, identity)
     signature, own = run_dir / SIGNATURE, run_dir / ALLOWED_SIGNERS
     if not is_plain_file(signature):
         if allowed_text is not None or identity is not None or own.exists() or signature.is_symlink():
@@ -201,9 +201,12 @@ def _check_simulated(run_dir: Path) -> tuple[bool, list[SealFinding]]:
 def _given(path: Path | None, what: str) -> str | None:
     """Return the text of an allowed_signers file that the reader named."""
     try:
-        return sshsig.allowed_text(path.read_bytes()) if path is not None else None
+        text = sshsig.allowed_text(path.read_bytes()) if path is not None else None
     except OSError as error:
         raise EvidenceError(f"{what} {path}: cannot be read ({error})") from error
+    if text is not None and text.lstrip().startswith("-----BEGIN") and "PRIVATE KEY-----" in text:
+        raise EvidenceError(f"{what} {path}: is a private key; name its public half, usually {path}.pub")
+    return text
 
 
 def _read_text(path: Path) -> str:

@@ -61,9 +61,7 @@ def ask_signature(inventory: InventoryFile, key: Key) -> Answer | None:
             path = key(Path(place))
             if path is None:
                 return None
-            identity = inventory.model.evidence.signer
-            if identity is None:
-                return no("there is a key but no signer; set evidence.signer, usually to an e-mail address")
+            identity = inventory.model.evidence.signer or sshsig.owner(path)
             sshsig.allowed_signers(identity, path)
             sshsig.sign(b"pveha check", path)
     except (PvehaError, OSError) as error:

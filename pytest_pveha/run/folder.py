@@ -20,7 +20,7 @@ from pytest_pveha.comparison.baseline import NONE, choose
 from pytest_pveha.comparison.comparison import compared
 from pytest_pveha.comparison.trend import trend
 from pytest_pveha.errors import PvehaError, Unrecorded, UsageError
-from pytest_pveha.evidence import timestamp
+from pytest_pveha.evidence import sshsig, timestamp
 from pytest_pveha.evidence.seal import NO_KEY, seal
 from pytest_pveha.history import Entry, History, remember
 from pytest_pveha.history.entry import entry
@@ -147,9 +147,19 @@ class RunFolder:
                 path.unlink()
         return [path.name for path in torn]
 
+    def _signer(self) -> str | None:
+        """Return who is to sign the evidence; None if there is no key, or none that names its owner."""
+        evidence = self._inventory.model.evidence
+        if not (self._config.getoption("--pveha-signing-key") or evidence.signing_key):
+            return None
+        if evidence.signer is None:
+            with contextlib.suppress(PvehaError, OSError):  # sealing says why
+                if key := signing_key(self._config, self._inventory, self._waiting):
+                    return sshsig.owner(key)
+        return evidence.signer
+
     def _environment(self, run: Run, finished: str) -> dict[str, Any]:
         evidence, consent = self._inventory.model.evidence, self._inventory.model.consent
-        has_key = self._config.getoption("--pveha-signing-key") or evidence.signing_key
         return {
             "pveha": __version__,
             "python": platform.python_version(),
@@ -167,7 +177,7 @@ class RunFolder:
             "comparison": self.comparison,
             "operator": evidence.operator,
             "approver": evidence.approver,
-            "signer": evidence.signer if has_key else None,
+            "signer": self._signer(),
             timestamp.ENVIRONMENT_KEY: evidence.timestamp.url if evidence.timestamp else None,
             "findings": _findings(self._inventory),
             "approval": self.approval,

@@ -261,10 +261,28 @@ def test_a_file_listed_twice_is_found(run: Path) -> None:
     assert [finding.kind for finding in check_manifest(run)] == ["malformed"]
 
 
-def test_a_key_without_identity_is_refused(tmp_path: Path, key: Path) -> None:
-    """Signing needs to know as whom."""
-    with pytest.raises(EvidenceError, match="name who signs"):
-        seal(make_run(tmp_path / "run"), key, None)
+def test_a_key_without_a_signer_signs_under_its_comment(tmp_path: Path, key: Path) -> None:
+    """Without a usable comment, the name comes from the key's checksum."""
+    run, public = make_run(tmp_path / "run"), Path(f"{key}.pub")
+    assert seal(run, key, None).identity == verified(run).signer == verified(run, public).signer == "test"
+    public.write_text(public.read_text().replace(" test", " two words"))
+    signer = seal(run, key, None).identity
+    assert signer is not None
+    assert signer.startswith("key-")
+    assert signer == verified(run).signer == verified(run, public).signer
+
+
+def test_a_pub_file_is_a_trusted_signer(run: Path, key: Path, tmp_path: Path) -> None:
+    """Another key's is not, and the private key by mistake is no finding against the run."""
+    public = Path(f"{key}.pub")
+    assert verified(run, public).ok
+    assert verified(run, public, WHO).signer == WHO
+    sshsig.throwaway_key(tmp_path / "other", WHO)
+    assert [finding.kind for finding in verified(run, tmp_path / "other.pub", WHO).findings] == ["signature"]
+    public.write_bytes((tmp_path / "other.pub").read_bytes() + public.read_bytes().replace(b"\n", b"\r\n"))
+    assert verified(run, public).signer == "test"
+    with pytest.raises(EvidenceError):
+        verified(run, key)
 
 
 def test_a_stale_signature_never_lies_beside_a_new_manifest(run: Path, tmp_path: Path) -> None:
