@@ -7,6 +7,7 @@ import getpass
 import os
 import re
 from collections import Counter
+from contextlib import suppress
 from copy import deepcopy
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -19,7 +20,6 @@ if TYPE_CHECKING:
     from pytest_pveha.describe.access import Access
     from pytest_pveha.describe.describe import Description
     from pytest_pveha.describe.draft import Draft
-    from pytest_pveha.describe.people import InventoryQuestion
 
 TOKEN, BMC = "PVEHA_TOKEN_SECRET", "PVEHA_BMC_PASSWORD"
 """Environment variables with secrets."""
@@ -45,7 +45,10 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         "--fingerprint", metavar="SHA256", help="that node's certificate, as `pvenode cert info` shows it"
     )
     parser.add_argument("--ca-file", metavar="FILE", type=Path, help="instead: a copy of /etc/pve/pve-root-ca.pem")
-    parser.add_argument("--ssh-key", metavar="FILE", type=Path, help="root's key for the nodes; default: the agent's")
+    parser.add_argument(
+        "--ssh-user", metavar="NAME", default="root", help="who logs in to the nodes; any user but root needs sudo"
+    )
+    parser.add_argument("--ssh-key", metavar="FILE", type=Path, help="that user's key; default: the agent's")
     parser.add_argument("--bmc-user", metavar="NAME", help="the user of the nodes' BMCs")
     parser.add_argument(
         "--bmc-password-file", metavar="FILE", type=Path, help=f"the password; default: the variable {BMC}"
@@ -80,7 +83,6 @@ class _Site:
 
     def __init__(self, options: argparse.Namespace) -> None:
         self.options = options
-        self._feeds = ""
         self.base = options.output.absolute().parent if options.output else Path.cwd()
 
     def access(self) -> Access:
@@ -96,7 +98,6 @@ class _Site:
             raise UsageError(f"{options.forwards}: doesn't say how to reach {host}:{port}")
         token = self._token()
         fingerprint = "" if options.ca_file else options.fingerprint or self._certificate(*place)
-        login = self._bmc_login()
         return Access(
             (place,),
             options.token_id or _default_token(),
@@ -104,9 +105,11 @@ class _Site:
             self.base,
             (fingerprint,) if fingerprint else (),
             ca_file=self._named(options.ca_file),
+            ssh_user=options.ssh_user,
+            ssh_sudo=options.ssh_user != "root",
             ssh_key=self._named(options.ssh_key or _own_key()),
-            bmc_user=login[0],
-            bmc_password=login[1],
+            bmc_user=options.bmc_user or "",
+            bmc_password=self._bmc_password() or f"env:{BMC}",
             forwards=forwards,
         )
 
@@ -139,17 +142,54 @@ class _Site:
             raise UsageError(f"{path.parent}: there is no such folder; make it first")
         return path
 
-    def answer(self, question: InventoryQuestion, guess: str) -> str:
+    def say(self, line: str) -> None:
+        say(line)
+
+    def confirm(self, text: str) -> bool:
+        return confirm(text)
+
+    def ask(self, text: str, default: str = "") -> str:
         """Return the answer to a question; empty if the user leaves it open."""
-        if question.where == ("evidence", "operator"):
-            guess = getpass.getuser()
-        if self.options.no_questions:
-            return guess
-        kind = question.where[-1]
-        answer = ask(question.text, guess or (self._feeds if kind == "feed" else ""))
-        if kind == "feed":  # mostly the same for all nodes
-            self._feeds = answer
+        answer = ask(text, default)
         return "" if answer == "-" else answer
+
+    def secret(self, name: str, text: str) -> str:
+        """Return the reference to a secret that the user types now, or typed before."""
+        if (kept := self._secret(name)).exists():
+            say(f"{text}: taken from {kept}")
+            return f"file:{kept.name}"
+        typed = ask_secret(f"{text} (empty: later, in the variable {BMC})")
+        return self._kept(name, typed) if typed else f"env:{BMC}"
+
+    def ask_bmc_login(self, draft: Draft) -> None:
+        """Ask for the login of the BMCs that were found, unless it is known."""
+        nodes = [name for name, node in draft.get("nodes").items() if "bmc" in node]
+        if not nodes or self._bmc_password() or self.options.no_questions:
+            return
+        user = self.options.bmc_user or self.ask("User of the nodes' BMCs, who may switch power (empty: later)")
+        if user:
+            login = {"user": user, "password": self.secret("bmc-password", "That user's password")}
+            for name in nodes:
+                draft.get("nodes", name, "bmc").update(login)
+                draft.guesses.pop(("nodes", name, "bmc", "user"), None)
+
+    def offer_signing_key(self, draft: Draft, inventory: Path) -> None:
+        """Create a key that signs the evidence, if the user wants one. A key of an earlier attempt is kept."""
+        from pytest_pveha.evidence import sshsig
+
+        if self.options.no_questions or not confirm("Create a key that signs the evidence of each run?"):
+            draft.lack("evidence", line="signing_key: FILE")
+            draft.lack("evidence", line="signer: E-MAIL")
+            return
+        proposed = f"pveha@{draft.get('site', 'name')}"
+        while not sshsig.is_identity(signer := ask("Who signs, usually an e-mail address", proposed)):
+            say("Use letters, digits and @ . _ + - only.")
+        key = inventory.with_suffix(".signing-key")
+        with suppress(FileExistsError):
+            sshsig.throwaway_key(key, signer)
+        draft.put("evidence", "signing_key", value=f"file:{key.name}")
+        draft.put("evidence", "signer", value=signer)
+        say(f"The key is {key}. Give {key}.pub to whoever checks a run: pveha verify RUN --allowed-signers {key}.pub")
 
     def _token(self) -> str:
         """Return the reference to the token's secret."""
@@ -206,19 +246,13 @@ class _Site:
             raise UsageError("nothing was sent there, and nothing was written; find out who answers at that address")
         return shown
 
-    def _bmc_login(self) -> tuple[str, str]:
-        """Return the user of the BMCs, and the reference to the password."""
-        options, reference = self.options, f"env:{BMC}"
-        user = options.bmc_user or ""
-        if options.bmc_password_file:
-            return user, f"file:{self._named(options.bmc_password_file)}"
+    def _bmc_password(self) -> str:
+        """Return the reference to the BMCs' password; empty if the user hasn't given one."""
+        if self.options.bmc_password_file:
+            return f"file:{self._named(self.options.bmc_password_file)}"
         if (kept := self._secret("bmc-password")).exists():
-            return user, f"file:{kept.name}"
-        if os.environ.get(BMC) or options.no_questions:
-            return user, reference
-        user = user or ask("User of the nodes' BMCs, who may switch power (empty: later)")
-        password = ask_secret("That user's password (empty: later)") if user else ""
-        return user, self._kept("bmc-password", password) if password else reference
+            return f"file:{kept.name}"
+        return f"env:{BMC}" if os.environ.get(BMC) else ""
 
     def _named(self, path: Path | None) -> str:
         """Return a file's name for the inventory: relative if it lies in or below its folder."""
@@ -233,13 +267,18 @@ def _write(path: Path, description: Description, site: _Site) -> None:
     from pytest_pveha.clock import LiveClock
     from pytest_pveha.describe.files import record_of, record_text, write_new
     from pytest_pveha.describe.people import fill_in, outline_consent
+    from pytest_pveha.describe.power_control import choose_power
     from pytest_pveha.describe.yaml_text import YamlText
     from pytest_pveha.inventory import load
 
-    draft, now = deepcopy(description.draft), LiveClock().utc().astimezone()
-    if not site.options.no_questions:
+    person = None if site.options.no_questions else site
+    if person is not None:
         say("The rest can't be read from the site. Press Enter for the value in brackets, or type - to skip.")
-    fill_in(draft, site.answer)
+    site.ask_bmc_login(description.draft)  # the record has it too, or --update would take it for a change
+    draft, now = deepcopy(description.draft), LiveClock().utc().astimezone()
+    choose_power(draft, person)
+    fill_in(draft, person, getpass.getuser())
+    site.offer_signing_key(draft, path)
     outline_consent(draft, [guest["id"] for guest in description.simulator["guests"] if not guest.get("ha", True)], now)
     for where, why in draft.unread.items():
         draft.note(*(where[:-1] or where), line=f"not read: {where[-1]}: {why}")

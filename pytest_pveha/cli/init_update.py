@@ -21,7 +21,7 @@ def update(path: Path, options: argparse.Namespace) -> int:
     """Print the changes, and with ``--write`` bring the inventory up to date. Return the exit code."""
     from pytest_pveha.describe.changes import apply, changes
     from pytest_pveha.describe.describe import describe
-    from pytest_pveha.describe.draft import Draft, by_id
+    from pytest_pveha.describe.draft import Draft, by_id, value_at
     from pytest_pveha.describe.files import data_of, record_of, record_text, recorded, replace, updated
     from pytest_pveha.inventory import load
 
@@ -34,6 +34,9 @@ def update(path: Path, options: argparse.Namespace) -> int:
         before, copy = _common(written, now.draft.data), now.simulator
     else:
         before, copy = found["inventory"], found["simulator"]
+    for name in now.draft.without_bmc:
+        if value_at(before, ("nodes", name, "bmc")):  # ipmitool may only have been removed
+            now.draft.unread.setdefault(("nodes", name, "bmc"), "the node shows no BMC any more")
     changed = list(changes(before, now.draft))
     elsewhere = list(changes(_settled(copy), Draft(_settled(now.simulator))))
     for change in (*changed, *(change for change in elsewhere if change.where not in {one.where for one in changed})):
@@ -83,6 +86,7 @@ def access(inventory: InventoryFile, forwards: Path | None, renewed: str | None)
         (*api.fingerprints.values(), *([renewed] if renewed else ())),
         ca_file=str(api.ca_file or ""),
         ssh_user=nodes[0].ssh.user,
+        ssh_sudo=nodes[0].ssh.sudo,
         ssh_key=str(nodes[0].ssh.key_file or ""),
         forwards=Forwards.read(forwards) if forwards else Forwards(),
         **login,

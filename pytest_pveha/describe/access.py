@@ -38,6 +38,7 @@ class Access:
     fingerprints: tuple[str, ...] = ()
     ca_file: str = ""
     ssh_user: str = "root"
+    ssh_sudo: bool = False
     ssh_key: str = ""
     bmc_user: str = ""
     """Empty if the user named none."""
@@ -90,6 +91,7 @@ def _shell(access: Access, node: str, address: str, draft: Draft, clock: Clock) 
     host, port = access.forwards.to(address, SSH_PORT) or (address, SSH_PORT)
     draft.put("nodes", node, "address", value=host)
     ssh: dict[str, Any] = {"user": access.ssh_user}
+    ssh |= {"sudo": True} if access.ssh_sudo else {}
     ssh |= {"port": port} if port != SSH_PORT else {}
     ssh |= {"key_file": access.ssh_key} if access.ssh_key else {}
     draft.put("nodes", node, "ssh", value=ssh)

@@ -14,6 +14,15 @@ Where = tuple[str, ...]
 """The keys that lead to a value. Guests are found by their id: ``("guests", "vm:101", "tier")``."""
 
 
+@dataclass(frozen=True, slots=True)
+class Machine:
+    """What a node runs on."""
+
+    hypervisor: str = ""
+    """Empty for hardware."""
+    uuid: str = ""
+
+
 @dataclass(slots=True)
 class Draft:
     """The data of an inventory, with its guests by id."""
@@ -27,6 +36,8 @@ class Draft:
     """Lines about what is missing, by the block that lacks it."""
     unread: dict[Where, str] = field(default_factory=dict)
     """Blocks that couldn't be read now, each with the reason."""
+    without_bmc: dict[str, Machine] = field(default_factory=dict)
+    """The nodes on which no BMC was found."""
 
     def put(self, *where: str, value: Any, guess: str = "") -> None:
         """Set a value, and say why if it is only a guess."""

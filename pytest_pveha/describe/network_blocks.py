@@ -9,7 +9,7 @@ from contextlib import suppress
 from ipaddress import ip_address, ip_interface
 from typing import Any
 
-from pytest_pveha.describe.draft import Draft
+from pytest_pveha.describe.draft import Draft, Machine
 from pytest_pveha.describe.source import Source
 from pytest_pveha.errors import ProtocolError, SiteError
 from pytest_pveha.handles.node import Node
@@ -17,6 +17,8 @@ from pytest_pveha.wire.first_contact import certificate, speaks_ipmi
 from pytest_pveha.wire.pve_api import api_path
 
 IPMI_PORT, REDFISH_PORT = 623, 443
+IPMI_DEVICE = "/dev/ipmi0"
+"""A node with a BMC has it (ipmitool(1), OPEN INTERFACE)."""
 QNETD_PORT = "5403"
 _LAN = re.compile(r"^(IP Address|Subnet Mask|MAC Address)\s*: (\S+)\s*$", re.MULTILINE)
 """Lines of ``ipmitool lan print``."""
@@ -112,15 +114,30 @@ def bmcs(source: Source, draft: Draft) -> None:
     found: set[str] = set()
     for name, node in source.nodes.items():
         with draft.reading("nodes", name, "bmc"):
-            lan = dict(_LAN.findall(node.command(source.deadline(), "ipmitool", "lan", "print")))
+            try:
+                lan = dict(_LAN.findall(node.command(source.deadline(), "ipmitool", "lan", "print")))
+            except ProtocolError as error:
+                lan = {}
+                if _said(node, source, "ls", IPMI_DEVICE):
+                    draft.unread["nodes", name, "bmc"] = f"{error}; there, type: apt-get install ipmitool"
             if lan.get("IP Address", "0.0.0.0") == "0.0.0.0":
-                draft.lack("nodes", name, line="bmc: {address: ADDRESS, user: NAME, password: REFERENCE}")
+                hypervisor = _said(node, source, "systemd-detect-virt", "--vm")  # fails on hardware
+                uuid = _said(node, source, "cat", "/sys/class/dmi/id/product_uuid")
+                draft.without_bmc[name] = Machine(hypervisor, uuid)
                 continue
             _bmc(source, draft, name, lan)
             with suppress(ValueError):
                 found.add(str(ip_interface(f"{lan['IP Address']}/{lan.get('Subnet Mask')}").network))
     if len(found) == 1:
         draft.put("networks", "bmc", "cidr", value=found.pop())
+
+
+def _said(node: Node, source: Source, *words: str) -> str:
+    """Return the command's output; empty if it fails."""
+    try:
+        return node.command(source.deadline(), *words).strip()
+    except ProtocolError:
+        return ""
 
 
 def _bmc(source: Source, draft: Draft, name: str, lan: dict[str, str]) -> None:

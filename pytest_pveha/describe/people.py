@@ -1,14 +1,30 @@
-"""Ask the user for what can't be read from the site: rooms, power feeds, switches, and who is responsible."""
+"""Ask the user for what can't be read from the site: the RTO, rooms, power feeds, switches, and who is responsible."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Any
+from typing import Any, Protocol
 
 from pytest_pveha.describe.draft import Draft, Where
-from pytest_pveha.inventory import node_digest
+from pytest_pveha.inventory import node_digest, parse_duration
+
+LAYOUT = "Describe rooms, power feeds, UPSes and switches now? Only the tests and checks about them need that."
+
+
+class Person(Protocol):
+    """The user who answers."""
+
+    def say(self, line: str) -> None: ...
+
+    def confirm(self, text: str) -> bool: ...
+
+    def ask(self, text: str, default: str = "") -> str:
+        """Return the answer; empty if the user leaves it open."""
+
+    def secret(self, name: str, text: str) -> str:
+        """Ask for a secret, keep it in a file with that name, and return the reference to it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,8 +39,8 @@ class InventoryQuestion:
     """Whether the answer may be several names."""
 
 
-def questions(draft: Draft) -> Iterator[InventoryQuestion]:
-    """Yield a question for each value that only people know. Later ones depend on the answers to earlier ones."""
+def layout_questions(draft: Draft) -> Iterator[InventoryQuestion]:
+    """Yield the questions about rooms, power feeds and switches. Later ones depend on the answers to earlier ones."""
     for node in draft.get("nodes"):
         yield InventoryQuestion(("nodes", node, "room"), f"Room or rack of {node}", "ROOM")
         yield InventoryQuestion(("nodes", node, "feed"), f"Power feeds of {node}", "[FEED, FEED]", several=True)
@@ -34,30 +50,65 @@ def questions(draft: Draft) -> Iterator[InventoryQuestion]:
     for network in draft.get("networks") or ():
         where = ("networks", network, "switch")
         yield InventoryQuestion(where, f"Switches of the network {network}", "SWITCH", several=True)
-    yield InventoryQuestion(("evidence", "operator"), "Who runs the tests", "NAME")
-    yield InventoryQuestion(("evidence", "approver"), "Who accepts the result", "NAME")
 
 
-def fill_in(draft: Draft, ask: Callable[[InventoryQuestion, str], str]) -> None:
-    """Ask each question, and mark what stays open.
+def fill_in(draft: Draft, person: Person | None, user: str) -> None:
+    """Ask each question, and mark what stays open. Without a person, everything does.
 
     Args:
-        ask: takes a question and a suggested answer. Returns the answer, or an empty one to leave it open.
+        user: who probably runs the tests.
     """
-    for question in questions(draft):
-        guess = draft.get(*question.where) or ""
-        answer = ask(question, guess)
-        names = [name.strip() for name in answer.split(",") if name.strip()]
-        if names:
-            value: Any = names if question.several else answer.strip()
-            draft.put(*question.where, value=value)
-            if value != guess:
-                draft.guesses.pop(question.where, None)
-        else:
-            *block, key = question.where
-            draft.lack(*block, line=f"{key}: {question.example}")
+    if person is not None:
+        _ask_rto(draft, person)
+    if person is None or person.confirm(LAYOUT):
+        feeds = ""
+        for question in layout_questions(draft):
+            if question.where[-1] == "feed":  # mostly the same for all nodes
+                feeds = _answer(draft, question, person, feeds)
+            else:
+                _answer(draft, question, person)
+    _answer(draft, InventoryQuestion(("evidence", "operator"), "Who runs the tests", "NAME"), person, user)
+    _answer(draft, InventoryQuestion(("evidence", "approver"), "Who accepts the result", "NAME"), person)
     team = "acknowledged_by: TEAM, acknowledged_on: YYYY-MM-DD, on_call: CONTACT"
     draft.lack("organisation", line=f"organisation: {{runbook: FILE, {team}}}")
+
+
+def _answer(draft: Draft, question: InventoryQuestion, person: Person | None, default: str = "") -> str:
+    """Put the answer into the draft, or mark the value as missing. Return the answer."""
+    guess = draft.get(*question.where) or default
+    answer: str = guess if person is None else person.ask(question.text, guess)
+    if names := [name.strip() for name in answer.split(",") if name.strip()]:
+        value: Any = names if question.several else answer.strip()
+        draft.put(*question.where, value=value)
+        if value != guess:
+            draft.guesses.pop(question.where, None)
+    else:
+        *block, key = question.where
+        draft.lack(*block, line=f"{key}: {question.example}")
+    return answer
+
+
+def _ask_rto(draft: Draft, person: Person) -> None:
+    """Ask for each tier's RTO until the answer is a duration, or is skipped."""
+    tiers = draft.get("objectives", "tiers")
+    for tier, promise in tiers.items():
+        guests = [guest.get("name", sid) for sid, guest in (draft.get("guests") or {}).items() if guest["tier"] == tier]
+        shown = ", ".join(guests[:3]) + (", …" if len(guests) > 3 else "")
+        who = shown if len(tiers) > 1 and guests else "an HA guest"
+        while answer := person.ask(f"RTO: how long may {who} be down after a node fails?", promise["rto"]):
+            if _is_duration(answer):
+                promise["rto"] = answer
+                if "rpo" not in promise:  # that one is still a guess
+                    draft.guesses.pop(("objectives", "tiers", tier), None)
+                break
+            person.say("Type a time with its unit, such as 5 min or 300 s.")
+
+
+def _is_duration(text: str) -> bool:
+    try:
+        return parse_duration(text) > 0
+    except ValueError:
+        return False
 
 
 def outline_consent(draft: Draft, bystanders: list[str], now: datetime) -> None:

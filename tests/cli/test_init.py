@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 from cli_kit import BACKSTOP, SIMULATED, Done, Shell, new_shell
 
+from pytest_pveha.evidence import sshsig
 from pytest_pveha.inventory import load
 from pytest_pveha.sim_client.process import Embedded, start
 
@@ -281,14 +282,17 @@ def test_somebody_answers(somebody: Somebody) -> None:
     answers = [
         (runtime / "token").read_text(),
         "y",  # the certificate
+        "y",  # the host keys
         "pveha",
         (runtime / "bmc-password").read_text(),
-        "y",  # the host keys
+        *("soon", "4 min", ""),  # the RTO of both tiers
+        "y",  # rooms, feeds and switches
         *("room-1", "feed-a, feed-b"),
         *("room-1", "") * 4,  # the same feeds
         *("ups-1", "ups-2"),
         *["sw-1"] * 6,
         *("J. Doe", "Head of Operations"),
+        *("y", "ha team", "ha@example.org"),  # a signing key
     ]
     files = ["--forwards", str(runtime / "forwards"), "--ssh-key", str(runtime / "id_ed25519")]
     done = typed(shell, answers, "init", f"https://{INSIDE}", *files, "--output", "asked.yml")
@@ -303,6 +307,18 @@ def test_somebody_answers(somebody: Somebody) -> None:
     assert {(node.room, node.feed) for node in model.nodes.values()} == {("room-1", ("feed-a", "feed-b"))}
     assert (model.evidence.operator, model.evidence.approver) == ("J. Doe", "Head of Operations")
     assert {network.switch for network in model.networks.values()} == {("sw-1",)}
+    assert {tier: promise.rto for tier, promise in model.objectives.tiers.items()} == {"gold": 240, "silver": 600}
+    assert model.evidence.signing_key is not None
+    assert sshsig.owner(model.evidence.signing_key.path(shell.place)) == model.evidence.signer == "ha@example.org"
+    assert shell.pveha("init", "--update", "asked.yml").code == 0
+
+
+def test_a_site_that_forbids_root_logins(somebody: Somebody) -> None:
+    """Any user but root works through sudo, also when the site is read again."""
+    done, path = described(somebody, "sudo.yml", "--ssh-user", "pveha")
+    assert "not read" not in done.out
+    assert {(node.ssh.user, node.ssh.sudo) for node in load(path).model.nodes.values()} == {("pveha", True)}
+    assert somebody.shell.pveha("init", "--update", path).code == 0
 
 
 def test_an_unconfirmed_certificate_gets_nothing(somebody: Somebody) -> None:

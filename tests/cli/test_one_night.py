@@ -39,11 +39,14 @@ SITE = {
 }
 ANSWERS = [
     "y",  # the host keys
+    "",  # the RTO
+    "y",  # rooms, feeds and switches
     *("rack-1", "feed-a, feed-b") * len(NODES),
     *("ups-a", "ups-b"),
     *("sw-bmc", "sw-1", "sw-2"),  # the BMCs and the two corosync links
     *["sw-3, sw-4"] * 3,  # Ceph's two networks, and the guests'
     *("J. Doe", "Head of Operations"),
+    "n",  # a signing key
 ]
 COPY = "my-site.rehearsal.yml"
 CLEANLY = ("reboot", "shutdown")
