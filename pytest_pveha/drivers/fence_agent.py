@@ -46,6 +46,7 @@ _REFUSED = {
     "delay": "a delayed power-off could come after the test has healed the node",
     **dict.fromkeys(("verbose", "verbose_level", "debug", "debug_file"), "the agent would log its secrets"),
 }
+_OF_MACHINES = re.compile(r"fence_(?:ipmilan|redfish|amt|i?drac|ilo|imm|pve|virsh|vmware|vbox|xenapi|rhevm|openstack)")
 _SECRET = re.compile(r"(?:passw(?:or)?d|community|secret|token|api_?key|secret_key|_kg)$")
 _NAME = re.compile(r"[a-z][a-z0-9_-]*")
 _PROGRAM = re.compile(r"fence_[\w-]+|(?:/[\w.+-]+)+", re.ASCII)
@@ -91,6 +92,9 @@ class FenceAgent(BmcDriver):
     """Fence agent: its other options, as its manual page names them under STDIN PARAMETERS. `false` leaves one out."""
     secrets: dict[str, SecretRef] = Field(default_factory=dict)
     """Fence agent: options whose values are secret, such as `community`."""
+    outlet: bool | None = None
+    """Fence agent: whether it switches an outlet, which can't start a node after a clean power-off. Default: true,
+    except for the agents of common BMCs and hypervisors."""
     timeout: PositiveDuration = 60.0
     """Fence agent: how long it may take to switch the power."""
 
@@ -116,6 +120,10 @@ class FenceAgent(BmcDriver):
         return ",".join(sorted(self.plug)) or " ".join(
             f"{name}={value}" for name, value in sorted(self.options.items())
         )
+
+    @property
+    def switches_outlet(self) -> bool:
+        return not _OF_MACHINES.match(Path(self.agent).name) if self.outlet is None else self.outlet
 
     def incomplete(self) -> Iterator[tuple[str, str]]:
         yield from ()  # only the agent knows which options it needs

@@ -9,11 +9,12 @@ from __future__ import annotations
 
 import json
 import re
+from contextlib import suppress
 from dataclasses import dataclass
 
-from pytest_pveha.clock import SECOND, Clock, Instant
-from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles.bmc import NOT_INSTALLED, NodeCommands
+from pytest_pveha.clock import SECOND, Clock, Deadline, Instant
+from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.handles.bmc import NOT_INSTALLED, NodeCommands, PowerOnly
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import ShellLine, all_of, quote
 from pytest_pveha.wire import redaction
@@ -163,6 +164,15 @@ class FencePath:
     def _run(self, line: ShellLine, seconds: int, *, acts: bool = False) -> CommandResult:
         deadline = self._clock.deadline(seconds + _SSH)
         return self.peer.ssh.run(line, deadline=deadline, acts=acts, input=f"{self._commands.secret}\n".encode())
+
+
+def lacks_agent(peer: Node, target: Node, deadline: Deadline) -> bool:
+    """Return whether a fence agent switches the target, and the peer says that it doesn't have that program."""
+    if isinstance(target.bmc, PowerOnly):
+        with suppress(SiteError):
+            line = quote("command", "-v", target.bmc.program)
+            return peer.ssh.run(line, deadline=deadline, reads=True).exit_status != 0
+    return False
 
 
 def _bounded(words: tuple[str, ...], seconds: int) -> ShellLine:

@@ -144,6 +144,11 @@ class Bmc(Driver):
         """Which of the machines behind this address is the node; empty for a BMC with one machine."""
         return ""
 
+    @property
+    def switches_outlet(self) -> bool:
+        """Whether it switches an outlet, and so can neither see nor start a machine that shut itself down."""
+        return False
+
     def incomplete(self) -> Iterator[tuple[str, str]]:
         for key in ("address", "user", "password"):
             if getattr(self, key) is None:

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import replace
 from functools import partial
 from typing import Any, TypeVar
+
+import pytest
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import CantTell, EvidenceError, HealFailed, NotMet, NotThere, SiteError
@@ -20,6 +23,7 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.healing.site_as_found import heal_site
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.judge import Measure, violations
+from pytest_pveha.judge.registry import UNWATCHED
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.arbiters import MonWitness
 from pytest_pveha.observe.audits import CLUSTER, Audit, Scene, asked, audit
@@ -99,6 +103,8 @@ class Scenario:
         self._watch = Watch(observer, dead_men.run, before, objectives, addresses)
         self._injection = Injection(observer, self._watch, self._session, dead_men, guard, self._examine_guests)
         self._not_the_same: dict[str, Answer] = {}
+        self._unprovable: dict[str, str] = {}
+        """Measure → why this site can't prove it."""
         self._claims = Claims(observer, begin=self.before_claims)
         self._held = ExitStack()
 
@@ -276,10 +282,16 @@ class Scenario:
     def try_fence_paths(self, *, within: float) -> None:
         """Ask every node's BMC from every other node, and write each answer. No power is switched.
 
+        Claims that fence agents can't support are then listed as not proven. If nodes lack the agent and no fault is
+        active, the test doesn't apply.
+
         Args:
             within: seconds in which a BMC is to answer, such as ``objectives.fence_path``.
         """
-        survey(self._observer, within)
+        gaps = survey(self._observer, within)
+        if gaps.time and not self._session.standing:
+            pytest.skip(f"not applicable: {gaps.time}")
+        self._unprovable = {"broken_paths": gaps.rights, "fence_path_time": gaps.time, "wrong_machines": gaps.identity}
 
     def measure(self, ways: Ways) -> None:
         """Measure each of these ways from the node's own shell, and write the results."""
@@ -338,6 +350,8 @@ class Scenario:
         none: bool = False,
     ) -> None:
         """Claim that the measure meets the objective, for each of its guests. The judge decides when the test ends."""
+        if why := self._unprovable.get(measure.measure):
+            measure = replace(measure, params={**measure.params, UNWATCHED: why})
         self._claims.claim(measure, at_most=at_most, at_least=at_least, none=none)
 
     def before_claims(self) -> None:

@@ -245,3 +245,10 @@ def test_nodes_may_share_a_device_but_no_plug() -> None:
     assert len(blocks({**pdu, "plug": 1}, {**pdu, "plug": 2})) == 2
     with pytest.raises(InventoryError):
         blocks({**pdu, "plug": 1}, {**pdu, "plug": "1"})
+
+
+def test_an_unknown_agent_counts_as_an_outlet() -> None:
+    """A test that shuts a node down behind an outlet could not start it again."""
+    agents = [{"agent": "fence_wti"}, {"agent": "fence_ilo4"}, {"agent": "fence_lpar", "outlet": False}]
+    found = blocks(*({**agent, "address": "127.0.0.1", "plug": plug} for plug, agent in enumerate(agents)))
+    assert [bmc.switches_outlet for bmc in found] == [True, False, False]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from pathlib import Path
+from typing import Any
 
 import pytest
 from whole_run import Outcome, Place, place, run
@@ -38,8 +39,8 @@ def fenced(here: Place, plugs: dict[str, str], *, sudo: bool = False) -> Path:
     return here.inventory({"nodes": nodes})
 
 
-def codes(test: dict[str, list[dict[str, str]]]) -> set[str]:
-    return {finding["code"] for finding in test["findings"]}
+def verdict_of(outcome: Outcome) -> dict[str, Any]:
+    return next(test for test in outcome.verdict["tests"] if "test_power_loss_of_one_node" in test["id"])
 
 
 def power_loss(here: Place, inventory: Path, *words: str) -> Outcome:
@@ -51,7 +52,7 @@ def test_a_power_loss_through_an_agent_and_sudo_is_accepted() -> None:
     with place() as here:
         outcome = power_loss(here, fenced(here, {name: name for name in ("pve1", "pve2", "pve3")}, sudo=True))
         assert outcome.exit_code == 0, outcome.output
-        assert outcome.test("other")["verdict"] == "accepted"
+        assert verdict_of(outcome)["verdict"] == "accepted"
         assert [line.data["nodes"] for line in outcome.journal if line.kind == "fault.arm"] == [[]]
         files = (path for path in outcome.folder.rglob("*") if path.is_file())
         assert not [path.name for path in files if SECRET.encode() in path.read_bytes()]
@@ -61,7 +62,7 @@ def test_swapped_plugs_are_switched_on_again_at_once() -> None:
     """The test is invalid, and the site is left as it was found."""
     with place() as here:
         outcome = power_loss(here, fenced(here, {"pve1": "pve2", "pve2": "pve3", "pve3": "pve1"}))
-        test = outcome.test("other")
-        assert "wrong-machine" in codes(test), outcome.output
+        test = verdict_of(outcome)
+        assert "wrong-machine" in {finding["code"] for finding in test["findings"]}, outcome.output
         assert test["verdict"] == "invalid", outcome.output
         assert not here.open_runs()
