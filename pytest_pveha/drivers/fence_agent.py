@@ -85,7 +85,7 @@ class FenceAgent(BmcDriver):
     driver: Literal["fence_agent"]
     """One of ClusterLabs' fence agents, which this machine runs."""
     agent: Program
-    """Fence agent: its name, such as `fence_apc_snmp`, or its absolute path."""
+    """Required for a fence agent: its name, such as `fence_apc_snmp`, or its absolute path."""
     plug: Plugs = ()
     """Fence agent: the node's outlet or VM. List all outlets of a node with several power supplies."""
     options: dict[str, Value] = Field(default_factory=dict)

@@ -97,7 +97,7 @@ def test_schema_has_every_field_with_its_description() -> None:
         for name, field in fields(model).items():
             assert field.description, f"{path}.{name}"
             assert schema["properties"][name]["description"] == meaning(field), f"{path}.{name}"
-        required = {name for name, field in fields(model).items() if field.is_required()}
+        required = {name for name, field in model.model_fields.items() if field.is_required()}
         assert set(schema.get("required", [])) == required, path
 
 
