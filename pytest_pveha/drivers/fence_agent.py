@@ -203,7 +203,8 @@ class AgentPower(PowerOnly):
 
         def command(action: str, also_good: str = "") -> tuple[tuple[str, ...], ...]:
             # printf is built into the shell, so no process has the options as arguments
-            calls = (f"printf '%s%s\\n' {quote(head)} \"$options\" | {agent}" for head in self._calls(action))
+            heads = (quote("printf", r"%s\n", *head.splitlines()) for head in self._calls(action))
+            calls = (f'{head} "$options" | {agent}' for head in heads)
             steps = "".join(f"{call}{also_good} || failed=1; " for call in calls)
             script = quote("sh", "-c", f"options=$(cat {quote(secret)}) || exit 1; failed=0; {steps}exit $failed")
             return (("sh", "-c", f"command -v {agent} >/dev/null || exit {NOT_INSTALLED}; exec {script}"),)

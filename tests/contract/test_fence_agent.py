@@ -12,20 +12,30 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 sys.path.append(str(Path(__file__).parents[1] / "daemons"))
 
 import boards
+from test_ssh import Bench
 
 from pytest_pveha.clock import Deadline, LiveClock
 from pytest_pveha.errors import InventoryError, ProtocolError, SiteError, Unreachable
+from pytest_pveha.faults.fault import DeadMan, Undo
+from pytest_pveha.faults.safety import dead_man
 from pytest_pveha.handles.bmc import NOT_INSTALLED, Bmc
 from pytest_pveha.handles.driver import BmcDriver, Place
+from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.node import Node
 from pytest_pveha.inventory import load
+from pytest_pveha.observe.fence_paths import Unprovable, survey
+from pytest_pveha.readiness.fence_agents import without_dead_man
 from pytest_pveha.wire.bmc_login import RefusedLogins
+from pytest_pveha.wire.ssh import Ssh, quote
 
 CLOCK = LiveClock()
 PATH = f"{os.environ['PATH']}:/usr/sbin"
@@ -136,6 +146,7 @@ def test_fence_ipmilan_switches_a_bmc(tmp_path: Path, monkeypatch: pytest.Monkey
             bmc.power_state(soon())
 
 
+@pytest.mark.slow
 @needs(fence_apc_snmp="fence-agents", snmpd="snmpd", snmpget="snmp")
 def test_fence_apc_snmp_switches_both_outlets_of_a_node(tmp_path: Path) -> None:
     """snmpd plays a PDU with three outlets (PowerNet-MIB, sPDUOutletCtl: 1 is on, 2 is off)."""
@@ -177,12 +188,73 @@ def test_a_node_switches_with_the_same_options(tmp_path: Path) -> None:
         done = subprocess.run(words, input=text, env={"PATH": PATH}, capture_output=True, text=True, check=False)
         return done.returncode, done.stdout.strip()
 
-    peer, dead_man = bmc.from_a_node("/dev/stdin", soon()), bmc.from_a_node(str(file), soon())
-    file.write_text(dead_man.secret)
+    peer, timer = bmc.from_a_node("/dev/stdin", soon()), bmc.from_a_node(str(file), soon())
+    file.write_text(timer.secret)
     assert run(peer.off[0], peer.secret)[0] == 0
-    assert run(dead_man.status[0]) == (0, "Status: OFF")
-    assert run(dead_man.on[0])[0] == 0
+    assert run(timer.status[0]) == (0, "Status: OFF")
+    assert run(timer.on[0])[0] == 0
     assert (tmp_path / "power").read_text() == "on"
+
+
+@pytest.fixture
+def site(tmp_path: Path) -> Iterator[Any]:
+    """Three nodes that fence_dummy switches, each with an SSH server on loopback. pve2 lacks the agent."""
+    nodes, servers = [], []
+    for name in ("pve1", "pve2", "pve3"):
+        (folder := tmp_path / name).mkdir()
+        bench = Bench(folder)
+        bench.server.path = f"{folder}:/usr/bin:/bin"
+        if name != "pve2":
+            (folder / "fence_dummy").symlink_to(str(shutil.which("fence_dummy", path=PATH)))
+        servers.append(bench.server)
+        nodes.append(Node(name, Ssh(bench.target(name=name), CLOCK), dummy(folder), CLOCK, ()))
+    yield SimpleNamespace(nodes=Nodes(nodes), clock=CLOCK, cluster=SimpleNamespace(shunned=frozenset()))
+    for node, server in zip(nodes, servers, strict=True):
+        node.close()
+        server.close()
+
+
+@needs_dummy
+def test_dead_men_are_armed_where_the_agent_is(site: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A node without it keeps no secret, and doesn't count against the two that are wanted."""
+    monkeypatch.setattr(dead_man, "STORE", str(tmp_path / "store"))
+    for node in site.nodes:
+        monkeypatch.setattr(node, "units", Mock())
+    dead_men = dead_man.DeadMen(site, "0123abcd")
+    kept = dead_men.kept("cut")
+    commands = site.nodes["pve1"].bmc.from_a_node(f"{kept}.secret", soon())
+
+    def armed(*names: str) -> tuple[str, ...]:
+        script, checks = (quote(*commands.on[0]),), (commands.status,)
+        undos = (Undo(name, script, outlives_reboot=True, secret=commands.secret, checks=checks) for name in names)
+        return dead_men.arm("cut", DeadMan(tuple(undos), len(names)), 60).nodes
+
+    assert armed("pve2") == ()
+    assert not Path(f"{kept}.secret").exists()
+    assert armed("pve2", "pve3") == ("pve3",)
+
+
+@needs_dummy
+def test_what_an_agent_leaves_open_hides_no_broken_path(
+    site: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("pytest_pveha.observe.fence_paths.in_band", lambda observer, node: {})
+    observer = Mock(site=site)
+    gaps = survey(observer, 30)
+    paths = [call.args[1] for call in observer.write.call_args_list]
+    assert {(path["peer"], path["answer"], path["own"]) for path in paths} == {
+        ("pve1", "yes", "cant_tell"),
+        ("pve2", "cant_tell", "cant_tell"),
+        ("pve3", "yes", "cant_tell"),
+    }
+    assert all((gaps.rights, gaps.time, gaps.identity))
+    assert without_dead_man(observer, site.nodes) == []
+
+    pair = Nodes([site.nodes["pve1"], site.nodes["pve2"]])
+    monkeypatch.setattr(site, "nodes", pair)
+    assert [finding.fields["nodes"] for finding in without_dead_man(observer, pair)] == [["pve1"]]
+    (tmp_path / "pve2" / "power").write_text("broken")
+    assert survey(observer, 30) == Unprovable()
 
 
 def test_a_node_without_the_agent_says_so() -> None:
