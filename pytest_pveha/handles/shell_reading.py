@@ -58,7 +58,8 @@ def good(node: str, line: ShellLine, result: CommandResult) -> CommandResult:
     if result.exit_status != 0:
         raise ProtocolError(
             f"node {node}: `{line}` ended with status {result.exit_status}: "
-            f"{redaction.scrub(result.stderr.decode(errors='replace')).strip()[:200]}"
+            f"{redaction.scrub(result.stderr.decode(errors='replace')).strip()[:200]}",
+            status=result.exit_status,
         )
     return result
 

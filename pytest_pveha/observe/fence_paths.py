@@ -194,7 +194,10 @@ def survey(observer: Observer, within: float) -> Unprovable:
 def _unprovable(observer: Observer, paths: _Survey, within: float) -> Unprovable:
     """Return what stays open only because nodes lack a fence agent, or because agents tell nothing but the power."""
     nodes = observer.site.nodes
-    agents = {node.name: bmc.program for node in nodes if isinstance(bmc := node.bmc, PowerOnly)}
+    agents: dict[str, str] = {}
+    for node in nodes:
+        if isinstance(node.bmc, PowerOnly):
+            agents[node.name] = node.bmc.program
     lacking = [asked for asked in paths.asked if asked.target in agents and asked.reply and asked.reply.missing]
     tried = [asked for asked in paths.asked if asked not in lacking]
     replies = [asked.reply for asked in tried if asked.reply is not None and asked.reply.power]

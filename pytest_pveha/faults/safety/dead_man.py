@@ -21,7 +21,6 @@ from pytest_pveha.faults.fault import DeadMan, Undo
 from pytest_pveha.handles.bmc import NOT_INSTALLED
 from pytest_pveha.handles.node import UPTIME, Node, uptime_of
 from pytest_pveha.handles.shell import into, quote
-from pytest_pveha.handles.shell_reading import good
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.units import acted_for_good
 from pytest_pveha.record.operator_questions import WORDS, Question, Said, is_step
@@ -260,10 +259,12 @@ class DeadMen:
             except SiteError:
                 continue
             return
-        result = node.ssh.run(quote(*last), deadline=self._deadline(), acts=True)
-        if result.exit_status == NOT_INSTALLED:
-            raise _LacksProgram(node.name)
-        good(node.name, quote(*last), result)
+        try:
+            node.act(self._deadline(), *last)
+        except ProtocolError as error:
+            if error.status == NOT_INSTALLED:
+                raise _LacksProgram(node.name) from None
+            raise
 
     def disarm(self, fault: str, nodes: tuple[str, ...] | None = None) -> list[Fired]:
         """Disarm the fault's dead-men on all nodes that answer. Return those that had acted.

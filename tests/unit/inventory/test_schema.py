@@ -97,7 +97,9 @@ def test_schema_has_every_field_with_its_description() -> None:
         for name, field in fields(model).items():
             assert field.description, f"{path}.{name}"
             assert schema["properties"][name]["description"] == meaning(field), f"{path}.{name}"
-        required = {name for name, field in model.model_fields.items() if field.is_required()}
+        kinds = model.known().values() if issubclass(model, Driver) else [model]
+        own = [{name for name, field in kind.model_fields.items() if field.is_required()} for kind in kinds]
+        required = set.intersection(*own) - {"driver"}
         assert set(schema.get("required", [])) == required, path
 
 
