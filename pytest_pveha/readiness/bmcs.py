@@ -8,6 +8,7 @@ from pytest_pveha.observe.answer import Answer, yes
 from pytest_pveha.observe.identity import BMC
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check_of_nodes, unless
+from pytest_pveha.readiness.fence_agents import without_dead_man
 
 
 @check_of_nodes(
@@ -28,4 +29,4 @@ def bmcs_respond(observer: Observer, nodes: Nodes) -> Answer:
             bmc.power_state(observer.site.clock.deadline(BMC))
         except SiteError as error:
             silent.append(bmcs_respond.code(name, str(error)))
-    return unless(silent, yes(f"the BMCs of {', '.join(bmcs)} respond"))
+    return unless([*silent, *without_dead_man(observer, nodes)], yes(f"the BMCs of {', '.join(bmcs)} respond"))

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import json
 import sys
 from pathlib import Path
 from typing import Any
 
 import pytest
 from whole_run import Outcome, Place, place, run
+
+from pytest_pveha.evidence import sshsig
 
 pytestmark = pytest.mark.slow
 
@@ -48,12 +51,16 @@ def power_loss(here: Place, inventory: Path, *words: str) -> Outcome:
 
 
 def test_a_power_loss_through_an_agent_and_sudo_is_accepted() -> None:
-    """No node has the agent, so there is no dead-man. The secret is in no file of the run."""
+    """No node has the agent, so there is no dead-man. The secret is in no file of the run. A key alone signs it."""
     with place() as here:
-        outcome = power_loss(here, fenced(here, {name: name for name in ("pve1", "pve2", "pve3")}, sudo=True))
+        sshsig.throwaway_key(key := here.folder / "key", "ha@example.org")
+        inventory = fenced(here, {name: name for name in ("pve1", "pve2", "pve3")}, sudo=True)
+        outcome = power_loss(here, inventory, f"--pveha-signing-key={key}")
         assert outcome.exit_code == 0, outcome.output
         assert verdict_of(outcome)["verdict"] == "accepted"
         assert [line.data["nodes"] for line in outcome.journal if line.kind == "fault.arm"] == [[]]
+        assert json.loads((outcome.folder / "environment.json").read_text())["signer"] == "ha@example.org"
+        assert (outcome.folder / "MANIFEST.sig").is_file()
         files = (path for path in outcome.folder.rglob("*") if path.is_file())
         assert not [path.name for path in files if SECRET.encode() in path.read_bytes()]
 
