@@ -39,7 +39,7 @@ def fenced(here: Place, plugs: dict[str, str], *, sudo: bool = False) -> Path:
     password.write_text(SECRET)
     bmc = {"driver": "fence_agent", "agent": str(agent), "address": "127.0.0.1", "password": f"file:{password}"}
     nodes = {name: {"bmc": {**bmc, "plug": plug}, "ssh": {"sudo": sudo}} for name, plug in plugs.items()}
-    return here.inventory({"nodes": nodes})
+    return here.inventory({"nodes": nodes, "evidence": {}})
 
 
 def verdict_of(outcome: Outcome) -> dict[str, Any]:
