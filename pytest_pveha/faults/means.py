@@ -33,6 +33,10 @@ _STAYS_DARK: Final = (
     "nothing could reset {nodes} after a kernel crash; add a bmc, pdu or operator, or set the sysctl kernel.panic and "
     "write `restarts_after_panic: true` into the inventory's block cluster"
 )
+_OUTLET: Final = (
+    "the fence agent of {nodes} switches an outlet, which can't start a node that shut down; if it switches the "
+    "machine, write `outlet: false` next to it"
+)
 _NO_WATCHDOG: Final = "nothing switches the power of {nodes}, and without Proxmox VE no watchdog resets a node"
 
 
@@ -48,6 +52,9 @@ def injected(kinds: Iterable[str], inventory: Inventory) -> tuple[str, ...]:
 
 def impossible(kind: str, inventory: Inventory, victims: Collection[str]) -> str | None:
     """Return why that fault can't be injected, or not be undone, on one of these nodes; None if it can on all."""
+    outlets = [name for name, node in inventory.nodes.items() if node.bmc and node.bmc.switches_outlet]
+    if kind == "clean-power-off" and (stuck := [name for name in outlets if name in victims]):
+        return _OUTLET.format(nodes=", ".join(stuck))
     any_control: tuple[Means, ...] = ("bmc", "pdu", "operator")
     if kind in _ONLY_WITH:
         enough, why = _ONLY_WITH[kind]

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+import pytest
+
 from pytest_pveha.errors import NotMet, PreflightRefused, SiteError
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, Reach
 from pytest_pveha.faults.news import POWER_LOST
 from pytest_pveha.faults.power import BMC, PowerCut
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
-from pytest_pveha.handles.fence_path import STDIN, FencePath
+from pytest_pveha.handles.fence_path import STDIN, FencePath, lacks_agent
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.answer import Answer
 from pytest_pveha.observe.identity import compared, in_band
@@ -91,5 +93,9 @@ def power_cut_by_peer(faults: Faults, victim: Node, *, at_most: str = "45 min") 
 
     Raises NotMet if the BMC refuses the command.
     """
-    peer = min(faults.run.site.nodes - {victim}, key=lambda node: node.room == victim.room)
+    site = faults.run.site
+    peers = [node for node in site.nodes - {victim} if not lacks_agent(node, victim, site.clock.deadline(BMC))]
+    if not peers:
+        pytest.skip(f"not applicable: no other node has the fence agent of {victim.name} (package fence-agents)")
+    peer = min(peers, key=lambda node: node.room == victim.room)
     return in_force(faults, PowerCutByPeer(victim.name, peer.name), [victim.name], at_most)

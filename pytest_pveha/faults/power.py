@@ -9,6 +9,7 @@ from pytest_pveha.faults.fault import Danger, DeadMan, Fault, Reach, Undo
 from pytest_pveha.faults.means import POWER_CUT
 from pytest_pveha.faults.news import POWER_LOST
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
+from pytest_pveha.faults.wrong_machine import refuse_wrong_machine
 from pytest_pveha.handles.bmc import Bmc, PowerReading
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import one_of, quote
@@ -98,6 +99,7 @@ class PowerCut(Fault):
             note_chassis(observer, self.node, reading)
             if reading.on:
                 return no(f"the BMC of {self.node} still says the chassis is on")
+            refuse_wrong_machine(observer, node)
             observer.look()  # gives the membership's loss a lower bound
             site.clock.sleep(TWICE)
         if open_ports := answering(site.clock, node.addresses):
