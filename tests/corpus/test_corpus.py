@@ -38,11 +38,15 @@ def test_every_planted_defect_and_healthy_site_has_a_journal() -> None:
 
 @pytest.mark.parametrize("name", [name for name in CATCHES if name not in REFUSED])
 def test_the_stored_result_of_a_defect_is_the_promised_one(name: str) -> None:
-    """So storing new results can't turn a defect into a pass."""
+    """So storing new results can't turn a defect into a pass, nor drop its warning."""
     catch = CATCHES[name][1]
     test = catch.test.rpartition("::")[2]
-    rows = (line.rpartition(": ") for line in expected()[case("defects", name)])
+    lines = expected()[case("defects", name)]
+    rows = (line.rpartition(": ") for line in lines)
     assert {verdict for shown, _, verdict in rows if test in (shown, shown.partition("[")[0])} == {catch.verdict}
+    if catch.verdict == "accepted":
+        assert "verdict: accepted" in lines
+        assert ["warning", catch.finds] in (line.split()[:2] for line in lines)
 
 
 def test_the_corpus_is_small() -> None:

@@ -16,11 +16,12 @@ from whole_run import ROOT, Outcome, Place
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.defects import DEFECTS
 from pytest_pveha.sim.defects.definition import Catch
+from pytest_pveha.terms.verdicts import worst
 from tests.corpus import journals
 from tests.mutants.sites import SITES
 from tests.proof import in_turn
 
-EXIT = {"rejected": 1, "invalid": 6, "inconclusive": 6, "not proven": 6, "dirty": 7}
+EXIT = {"accepted": 0, "rejected": 1, "invalid": 6, "inconclusive": 6, "not proven": 6, "dirty": 7}
 """Exit code by the run's verdict."""
 
 CATCHES = {
@@ -128,8 +129,7 @@ def test_defects_of_one_site_are_each_named(names: tuple[str, ...]) -> None:
         outcome = play(here, [CATCHES[name][0] for name in names], catches)
         for catch in catches:
             assert_caught(outcome, catch)
-        verdicts = {catch.verdict for catch in catches}
-        assert_ended_as_it_must(outcome, "rejected" if "rejected" in verdicts else verdicts.pop())
+        assert_ended_as_it_must(outcome, worst(catch.verdict for catch in catches))
         assert_left_whole(outcome, here)
 
 
@@ -143,7 +143,7 @@ def play(here: Place, defects: list[str], catches: list[Catch]) -> Outcome:
 
 
 def assert_caught(outcome: Outcome, catch: Catch) -> None:
-    """The test has that verdict, and tells the cause everywhere."""
+    """The test has that verdict, and tells the cause everywhere. If it is accepted, the finding is a warning."""
     caught = [test for test in outcome.verdict["tests"] if catch.test in (test["id"], test["id"].partition("[")[0])]
     assert caught, outcome.output
     for test in caught:
@@ -164,10 +164,15 @@ def assert_said_everywhere(outcome: Outcome, test: dict[str, Any]) -> None:
     case = outcome.junit[test["id"].rpartition("::")[2]]
     properties = {entry.get("name"): entry.get("value") for entry in case.iter("property")}
     assert properties["pveha.verdict"] == test["verdict"]
-    (failure,) = case.findall("failure") or case.findall("error")
+    assert f"verdict: {outcome.verdict['verdict'].upper()}" in outcome.output
+    failures = case.findall("failure") or case.findall("error")
+    if test["verdict"] == "accepted":
+        assert {finding["level"] for finding in test["findings"]} == {"warning"}
+        assert not failures
+        return
+    (failure,) = failures
     assert f"{test['verdict']}: {test['reason']}"[:300] in str(failure.get("message"))  # pytest cuts long ones
     assert test["verdict"].upper() in outcome.output
-    assert f"verdict: {outcome.verdict['verdict'].upper()}" in outcome.output
 
 
 def assert_left_whole(outcome: Outcome, here: Place, spoilt: str = "") -> None:

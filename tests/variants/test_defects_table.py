@@ -18,9 +18,9 @@ from tests.proof import keep, share
 BY_SUITES = {
     name: defect
     for name, defect in DEFECTS.items()
-    if defect.caught_by.startswith("suites/") and defect.verdict != "dirty"
+    if defect.caught_by.startswith("suites/") and defect.verdict not in ("dirty", "accepted")
 }
-"""Those of which a site recovers."""
+"""Those that fail a test, and of which a site recovers."""
 HELPLESS = {"osd-flaps": "Ceph OSDs", "guest-migration-fails": "service vm:"}
 """Defects for which a lost node's return is not enough: what stays away, and only people can bring back."""
 
