@@ -7,14 +7,20 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from math import inf
+from typing import Final
 
 from pytest_pveha.errors import SiteError, UsageError
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import JournalLine, Node
-from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
+from pytest_pveha.observe.answer import Answer, wrong, yes
+from pytest_pveha.terms.finding import Finding, Level, define
 
-SHOWN = 2
-"""Kinds of news that an answer quotes: terminals and JUnit cut long messages off."""
+UNREAD: Final = define(
+    "log-incomplete",
+    "the journal of {subject} is incomplete, so errors may have gone unnoticed",
+    "Keep the journal on disk with room and rate limits for a whole test (`Storage=persistent` in journald.conf)",
+    "unknown",
+)
 
 QUOTED = 80
 """Characters of a line that an answer quotes."""
@@ -48,6 +54,10 @@ _NO_DISK = (
 """Errors of block devices that lose no data: a drive without its medium, a probe of a disconnected NBD device, and a
 loop device that refuses an empty flush, a discard or a request to write zeroes (Linux 6.12, block/blk-mq.c)."""
 
+_CHECK_LINKS = "Run “corosync-cfgtool -s” on {subject}, and check its corosync links for errors and other traffic"
+_READ_HA = "Run “journalctl -u pve-ha-crm -u pve-ha-lrm -u pve-cluster” on {subject} for that time"
+_READ_WATCHDOG = "Run “journalctl -u watchdog-mux -u pve-ha-lrm -u corosync” on {subject} to see what held HA up"
+
 ALWAYS, UNPLANNED, NEVER = "always", "unplanned", "never"
 """When lines are an early warning. ``UNPLANNED``: unless a node left or joined the cluster then, as in planned work.
 ``NEVER``: healthy nodes write them, or another check is about them."""
@@ -77,6 +87,11 @@ class Headline:
     """When such lines between two runs fail the check of early warnings."""
     grave: float = 0.0
     """Seconds after such a line for which a fault would surely do harm; it is written again as long as it is true."""
+    finding: str = ""
+    """The headline of the finding if a test doesn't explain such lines; see ``Code``. Its subject is the node."""
+    remedy: str = ""
+    level: Level = "fail"
+    """``warning`` unless such a line is certain harm."""
 
     def told_by(self, line: JournalLine) -> bool:
         """Whether the line is of this kind."""
@@ -105,77 +120,105 @@ HEADLINES = {
             "watchdog-expired", "a watchdog fires: the node is about to reset itself", ("watchdog-mux",),
             r"watchdog expired - disable|did not stop watchdog - disable|exit watchdog-mux with active connections",
             warns=NEVER,
+            finding="the watchdog of {subject} expired", remedy=_READ_WATCHDOG,
         ),
         Headline(
             "watchdog-near-miss", "a watchdog had nearly fired", ("watchdog-mux",),
             r"watchdog is about to expire|watchdog was updated before expiring", warns=NEVER,
+            finding="the watchdog of {subject} nearly reset it", remedy=_READ_WATCHDOG, level="warning",
         ),
         Headline(
             "watchdog-not-fed", "a daemon could not feed its watchdog", ("pve-ha-lrm", "pve-ha-crm"),
             r"watchdog update failed", warns=UNPLANNED,
+            finding="HA on {subject} could not update its watchdog",
+            remedy="Run “systemctl status watchdog-mux” on {subject}", level="warning",
         ),
         Headline(
             "lock-lost", "an LRM lost the lock under which it acts", ("pve-ha-lrm",),
             r"lost lock 'ha_|=> lost_agent_lock", warns=UNPLANNED,
+            finding="the LRM of {subject} lost its lock", remedy=_READ_HA, level="warning",
         ),
         Headline(
             "manager-lock-lost", "a CRM lost the lock under which it leads", ("pve-ha-crm",),
             r"lost lock 'ha_manager_|=> lost_manager_lock", warns=UNPLANNED,
+            finding="the CRM of {subject} lost the master's lock", remedy=_READ_HA, level="warning",
         ),
         Headline(  # seen on PVE 9.2 where a CRM that had fenced a node before fences it again, and its LRM has the lock
             "fence-lock-lost", "a CRM lost a node's lock that it had taken", ("pve-ha-crm",),
             r"lost lock 'ha_agent_", about=r"lost lock 'ha_agent_(.+)_lock", warns=UNPLANNED,
+            finding="the CRM of {subject} lost the lock of a node that it had fenced", remedy=_READ_HA, level="warning",
         ),
         Headline(
             "fenced", "a node was fenced, or guests waited for that", ("pve-ha-crm",),
             r"(=>|to) 'fence'|fencing: |node needs to be fenced", about=r"\bnode '([^']+)'", warns=UNPLANNED,
+            finding="the CRM of {subject} began to fence a node that should have stayed up",
+            remedy="Check the corosync links of the fenced node, and read its journal from before the reset",
         ),
         Headline(
             "service-error", "HA gave a guest up", ("pve-ha-crm", "pve-ha-lrm"),
             r"recovery policy for service \S+ failed|is in an error state|to 'error'",
+            finding="HA on {subject} gave up on a guest",
+            remedy="Read the guest's start tasks and fix the cause; then set its service to disabled, then to started",
         ),
         Headline(
             "start-failed", "a guest could not be started where HA had put it", ("pve-ha-lrm",),
             r"unable to start service",
+            finding="HA failed to start a guest on {subject}",
+            remedy="Read the failed start task in the task log of {subject}", level="warning",
         ),
         Headline(  # "take" in earlier versions (pve-ha-manager, Env/PVE2.pm); from 30 s on
             "slow-round", "a round of HA took too long", ("pve-ha-lrm", "pve-ha-crm"), r"loop t(ake|ook) too long",
             lasted=r"\(([0-9]{1,9}(?:\.[0-9]{1,9})?) seconds\)", warns=UNPLANNED,
+            finding="a round of HA on {subject} took too long",
+            remedy="Check the load and the system disk of {subject}, and storages that don't respond", level="warning",
         ),
         Headline(
             "quorum-lost", "a node lost quorum", ("pmxcfs", "corosync"),
             r"node lost quorum|within the non-primary component", warns=UNPLANNED,
+            finding="{subject} lost quorum", remedy=_CHECK_LINKS,
         ),
         Headline(
             "member-lost", "a member was lost without having said goodbye", ("corosync",),
             r"A processor failed, forming new|Failed to receive the leave message",
+            finding="corosync on {subject} lost contact with another node", remedy=_CHECK_LINKS, level="warning",
         ),
         Headline(
             "token-late", "corosync's token was late", ("corosync",), r"Token has not been received in",
             warns=UNPLANNED,
+            finding="corosync's token reached {subject} late", remedy=_CHECK_LINKS, level="warning",
         ),
         Headline(
             "link-down", "a corosync link went down", ("corosync",), r"link: host: \d+ link: \d+ is down",
             warns=UNPLANNED,
+            finding="a corosync link of {subject} went down", remedy=_CHECK_LINKS, level="warning",
         ),
         Headline(
             "retransmits", "corosync sends again and again: the network loses packets", ("corosync",),
             r"Retransmit List:", at_least=10, warns=UNPLANNED,
+            finding="corosync on {subject} had to retransmit many packets", remedy=_CHECK_LINKS, level="warning",
         ),
         Headline(
-            "held-up", "corosync was not scheduled for seconds", ("corosync",), r"Process pause detected"
+            "held-up", "corosync was not scheduled for seconds", ("corosync",), r"Process pause detected",
+            finding="corosync on {subject} was paused for seconds",
+            remedy="Check {subject} for swapping and CPU overload", level="warning",
         ),
         Headline(
             "write-refused", "a node wrote to the cluster file system without quorum", ("pmxcfs",),
             r"received write while not quorate", warns=UNPLANNED,
+            finding="{subject} received a write to /etc/pve while it had no quorum",
+            remedy=_CHECK_LINKS, level="warning",
         ),
         Headline(  # the node's pmxcfs doesn't start with it (pve-cluster 9.1, pmxcfs/database.c, "DB load failed")
             "database-damaged", "the cluster file system's database is damaged", ("pmxcfs",), r"malformed",
             grave=86400.0,
+            finding="the cluster database on {subject} is damaged",
+            remedy="Don't reboot {subject} before you have repaired or replaced /var/lib/pve-cluster/config.db",
         ),
         Headline(  # pve-cluster 9.1, pmxcfs/database.c
             "database-unwritten", "the cluster file system could not write its database", ("pmxcfs",),
             r"(?:commit|begin|rollback) transaction failed",
+            finding="{subject} could not write its cluster database",
+            remedy="Run “df /var/lib/pve-cluster” on {subject}, and check that disk",
         ),
         Headline(  # not what a container or a service did with its own limit, unless that hit one of those programs.
             # "NAME invoked oom-killer" comes first in both cases, and tells neither (Linux 6.17, mm/oom_kill.c)
@@ -184,34 +227,48 @@ HEADLINES = {
             rf"^oom-kill:constraint=CONSTRAINT_MEMCG,.*,task={_PROGRAMS},pid=|"
             rf"^Memory cgroup out of memory: Kill(?:ed)? process \d+ \({_PROGRAMS}\)|"
             rf"^{_UNITS}: (?:A process of this unit has been killed by the OOM killer|Failed with result 'oom-kill')",
+            finding="{subject} killed a process for lack of memory",
+            remedy="Keep enough memory free on {subject} for the guests that it must take over",
         ),
         Headline(
             "hung", "the kernel saw a task or a processor hang", ("kernel",),
             r"blocked for more than \d+ seconds|soft lockup|hard LOCKUP|rcu.*[ -]detected (expedited )?stall",
+            finding="a task or a CPU of {subject} hung",
+            remedy="Run “journalctl -k” on {subject}: the call trace shows what it waited for", level="warning",
         ),
         Headline(  # "traps: NAME[PID] general protection fault" is of a program (Linux 6.17, arch/x86/kernel/traps.c).
             # Every oops has its count, "[#1]" (dumpstack.c). ZFS stops a thread for good after "PANIC" (spl-err.c)
             "crashed", "the kernel failed", ("kernel",),
             r"Kernel panic|\bBUG: |^[Kk]ernel BUG at |Oops: |: [0-9a-f]{4} \[#\d+\]|"
             r"^(?!traps: ).*general protection fault|^PANIC(?: at |: )|^VERIFY\w*\(.*\) failed",
+            finding="the kernel of {subject} crashed",
+            remedy="Read the call trace in the journal of {subject}; update its kernel, and test its memory",
         ),
         Headline(  # the program's own file stands last, where a thread has another name (arch/x86/mm/fault.c)
             "program-crashed", "a program that runs guests, the cluster or its storage crashed", ("kernel",),
             rf"^(?:traps: )?{_PROGRAMS}\[\d+\]:? (?:segfault at|trap |general protection fault)|"
             rf"\[\d+\]:? (?:segfault at|trap |general protection fault).* in {_PROGRAMS}\[",
+            finding="a program that guests or the cluster need crashed on {subject}",
+            remedy="Update the program that the line names, and test the memory of {subject}",
         ),
         Headline(
             "disk-failed", "a disk failed, or went read-only", ("kernel",),
             rf"I/O error, dev (?!{_NO_DISK})|Remounting filesystem read-only|forced readonly|"
             r"^XFS \(\S+\): .*Shutting down filesystem",
+            finding="a disk of {subject} failed or became read-only",
+            remedy="Run “smartctl -a” for the disk that the line names, and check its cable or path",
         ),
         Headline(  # pve-container 6, pve-container@.service; systemd 252 and 257, core/unit.c, unit_log_process_exit
             "container-killed", "a container's process was killed", ("systemd",),
             r"^pve-container@\d+\.service: Main process exited, code=(?:killed|dumped)", warns=NEVER,
+            finding="a container on {subject} was killed",
+            remedy="Read the journal of {subject} just before that line to see what killed it",
         ),
         Headline(
             "daemon-failed", "a daemon of the cluster died", ("systemd",),
             r"^(pve-ha-[cl]rm|pve-cluster|corosync|watchdog-mux)\.service: Failed with result",
+            finding="a cluster service on {subject} failed",
+            remedy="Run “journalctl -u” on {subject} with the unit that the line names",
         ),
         Headline(  # smartmontools 8.0, smartd.cpp: written at each check, which is every half an hour
             "disk-dying", "a disk says that it is about to fail", ("smartd",),
@@ -234,13 +291,19 @@ HEADLINES = {
         Headline(  # Linux 6.1, drivers/nvme/host/pci.c; 6.17 has "I/O tag"
             "nvme-reset", "an NVMe disk did not answer", ("kernel",),
             r"^nvme \S+: (?:controller is down; will reset|I/O .*timeout, |Removing after probe failure)",
+            finding="an NVMe disk of {subject} didn't respond in time",
+            remedy="Run “smartctl -a” for the disk that the line names, and update its firmware", level="warning",
         ),
         Headline(  # Linux 6.1, fs/ext4/super.c, fs/xfs/xfs_error.c
             "file-system-damaged", "a file system is damaged", ("kernel",),
             r"EXT4-fs error \(device |Metadata corruption detected at ",
+            finding="a file system of {subject} is damaged",
+            remedy="Check and repair the file system that the line names, and disable write caches that lose data",
         ),
         Headline(  # Linux 6.1, drivers/md/raid1.c
             "raid-degraded", "a disk fell out of a RAID", ("kernel",), r"^md/raid\S+ Disk failure on ",
+            finding="a disk dropped out of a RAID of {subject}",
+            remedy="Run “cat /proc/mdstat” on {subject}, and replace or re-add the disk",
         ),
         Headline(  # Linux 6.1, drivers/md/dm-thin.c; lvm2 2.03.16, dmeventd's plugin for thin pools
             "thin-pool-full", "an LVM thin pool is full, or nearly", ("kernel", "dmeventd", "lvm"),
@@ -251,6 +314,8 @@ HEADLINES = {
             r"\bclass=(?:checksum|io|data|io_failure|probe_failure|deadman|vdev\.\w+)\b|"
             r"\bclass=statechange .*vdev_state=(?:FAULTED|DEGRADED|UNAVAIL|REMOVED)|"
             r"^WARNING: (?:Pool '.*' has encountered an uncorrectable I/O failure|MMP writes to .*; suspending pool)",
+            finding="ZFS on {subject} reported errors",
+            remedy="Run “zpool status -v” on {subject}, and replace the disk that has errors",
         ),
         Headline(  # multipath-tools 0.11 and 0.14; Linux 6.12, drivers/md/dm-mpath.c, drivers/nvme/host/multipath.c
             "path-lost", "a path to a storage was lost", ("multipathd", "kernel"),
@@ -267,6 +332,8 @@ HEADLINES = {
             "card-hangs", "a network card hung", ("kernel",),
             r"Detected (?:Hardware|Tx) Unit Hang|NETDEV WATCHDOG: .*transmit queue \d+ timed out|"
             r"tx_timeout recovery level|: TX timeout detected|: PCIe link lost",
+            finding="a NIC of {subject} hung",
+            remedy="Update the NIC's firmware, or turn off its offloading with “ethtool -K”", level="warning",
         ),
         Headline(  # Linux 6.12, drivers/net: ethernet, phy, usb (r8152, ax88179) and bonding. Some drivers write it
             # once whenever a NIC is started. A PCIe slot has the same words
@@ -318,6 +385,12 @@ HEADLINES = {
 }  # fmt: skip
 """Every kind, by its name. Wording: pve-ha-manager 5.2, pve-cluster 9.1, corosync 3.1, Linux 6.17, systemd 257; as far
 as possible recorded on PVE 9.1.9."""
+
+_CODES = {
+    kind.name: define(f"log-{kind.name}", kind.finding, kind.remedy, kind.level)
+    for kind in HEADLINES.values()
+    if not kind.early
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -376,25 +449,22 @@ def scan(nodes: Nodes, read: Callable[[Node], list[JournalLine]], declared: Iter
         read: returns a node's lines of the test, with times of our clock. Raises SiteError if they aren't all there.
     """
     declared = list(declared)
-    trouble: list[str] = []
+    trouble: list[Finding] = []
     journals: dict[str, list[JournalLine]] = {}
     for node in nodes:
         try:
             journals[node.name] = read(node)
         except SiteError as error:
-            trouble.append(str(error))
+            trouble.append(UNREAD(node.name, str(error)))
             continue
         for line in journals[node.name]:
             if line.unit == "systemd-journald" and _DROPPED.match(line.text):
-                trouble.append(f"{node.name}: journald dropped lines: {line.text}")
+                trouble.append(UNREAD(node.name, f"journald dropped lines: {line.text}"))
     total = sum(map(len, journals.values()))
     named = _named(line for journal in journals.values() for line in journal)
-    bad = [text for name, journal in journals.items() for text in unexpected(name, journal, declared, named)]
-    if bad:
-        more = f"; and {len(bad) - SHOWN} more" if len(bad) > SHOWN else ""
-        return no("; ".join(bad[:SHOWN]) + more)
-    if trouble:
-        return cant_tell("; ".join(trouble))
+    bad = [found for name, journal in journals.items() for found in unexpected(name, journal, declared, named)]
+    if bad or trouble:
+        return wrong(*bad, *trouble)
     return yes(f"no unexpected bad news in {total} lines of {len(nodes)} journals")
 
 
@@ -403,8 +473,8 @@ def unexpected(
     lines: Iterable[JournalLine],
     declared: Iterable[Expected],
     named: Mapping[str, frozenset[str]] | None = None,
-) -> list[str]:
-    """Return the harm in these lines that was not expected on the node, one text for each kind.
+) -> list[Finding]:
+    """Return the bad news in these lines that was not expected on the node, one finding for each kind.
 
     Args:
         named: for each kind the nodes that its lines in any journal are about; by default those in these lines.
@@ -418,9 +488,11 @@ def unexpected(
         others = named.get(headline.name, frozenset())
         matching = _unexplained(headline, node, lines, declared, others)
         if matching and len(matching) >= headline.at_least:
-            times = f" ({len(matching)} such lines)" if len(matching) > 1 else ""
             line, why = matching[0]
-            news.append(f"{node}: {headline.meaning}{why}: {line.unit}: {' '.join(line.text.split())[:QUOTED]}{times}")
+            remarks = ", ".join(filter(None, [f"{len(matching)} such lines" if len(matching) > 1 else "", why]))
+            quote = f"{line.unit}: {' '.join(line.text.split())[:QUOTED]}"
+            found = _CODES[headline.name](node, quote, lines=len(matching))
+            news.append(found.noting(remarks) if remarks else found)
     return news
 
 
@@ -439,10 +511,10 @@ def _unexplained(
         seen.update((each, text) for each in in_time)
         if any(seen[each, text] <= each.most for each in in_time):
             continue
-        why = ", more often than the fault explains" if in_time else ""
+        why = "more often than the fault explains" if in_time else ""
         if covering and not in_time:
             late = all(each.until < line.at for each in covering)
-            why = ", still after the recovery" if late else ", when no fault explains it"
+            why = "still after the recovery" if late else "at a time when no fault explains it"
         found.append((line, why))
     return found
 

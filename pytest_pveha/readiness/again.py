@@ -4,20 +4,35 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
+from typing import Final
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import CantTell, NotMet, NotThere
+from pytest_pveha.errors import NotMet
 from pytest_pveha.handles.guest import Nodes
-from pytest_pveha.observe.answer import Answer, together
+from pytest_pveha.observe.answer import Answer, cant_tell, no, together, yes
 from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import PARTS, REGISTERED, Ask, Check
+from pytest_pveha.terms.finding import Finding, define, in_words
+from pytest_pveha.terms.levels import Levels
 
-_GOOD = ("yes", "not_there")
+NOT_AS_READY: Final = define(
+    "not-as-ready",
+    "the site is no longer as ready as before the first fault",
+    "Run “pveha readiness”, and fix what it reports",
+)
+"""Only for an answer without findings: each check has its own code."""
+
+_TOLERATED = ("warning", "unsafe")
+"""Levels of findings with which destructive tests begin."""
 
 EVERY = 5.0
 """Seconds between two questions to a check that doesn't pass yet."""
+
+WARNS_AFTER = 15.0
+"""Seconds after a test for which a check is asked again that only warns."""
 
 FRESH = 60 * SECOND
 """The end of a run skips checks that passed within this time (ns)."""
@@ -26,18 +41,23 @@ FRESH = 60 * SECOND
 class RepeatedChecks:
     """The checks that a fault can affect, and that passed before the first one."""
 
-    def __init__(self, observer: Observer) -> None:
-        """Ask the checks, except those that block: the gate has just run them."""
+    def __init__(self, observer: Observer, levels: Levels) -> None:
+        """Ask the checks. What they warn of or refuse tests for now isn't held against a test later."""
         self._observer = observer
+        self._levels = levels
+        self._checks: list[Check] = []
+        self._known: set[tuple[str, str]] = set()
+        """Code and subject of those findings."""
         site = observer.site
         checks = [check for part, there in PARTS.items() if there(site) for check in REGISTERED[part].values()]
-        self._checks = [
-            check
-            for check in checks
-            if check.again and (check.blocks or ask(check.ask_again or check.ask, observer).verdict in _GOOD)
-        ]
+        for check in (check for check in checks if check.again):
+            found = levels.of(_found(check, ask(check.ask_again or check.ask, observer)))
+            if check.blocks or all(one.level in _TOLERATED for one in found):
+                self._checks.append(check)
+                found += levels.of(_found(check, ask(check.ask_last, observer))) if check.ask_last else []
+                self._known |= {(one.code, one.subject) for one in found if one.level in _TOLERATED}
         self._boots = self._boot_ids()
-        self._failed: dict[Check, Answer] = {}
+        self._failed: dict[Check, list[Finding]] = {}
         self._asked: tuple[int, Nodes] | None = None
         """When the last test's checks were over (mono ns), and which nodes had booted in that test."""
 
@@ -52,16 +72,18 @@ class RepeatedChecks:
             {check: _question(check, booted) for check in self._checks if booted or not check.ask_nodes}
         )
         self._asked = site.clock.now().mono, booted
-        news = {check: answer for check, answer in answers.items() if answer != self._failed.get(check)}
-        for check, answer in answers.items():
-            if answer.verdict not in _GOOD:
-                self._failed[check] = answer
+        news = {
+            check: [one for one in found if one not in self._failed.get(check, ())] for check, found in answers.items()
+        }
+        for check, found in answers.items():
+            if found:
+                self._failed[check] = found
             elif check.ask_nodes is None:  # a check of nodes may have failed on another node
                 self._failed.pop(check, None)
         return _together(news)
 
     def at_the_end(self, *, patient: bool) -> tuple[Answer, Answer]:
-        """Say whether all checks pass on all nodes; and whether those do that no test has failed for.
+        """Say whether all checks pass on all nodes, warnings aside; and what they find that no test has reported.
 
         What has passed in the last minute isn't asked again.
 
@@ -78,26 +100,47 @@ class RepeatedChecks:
             if not passed or check.ask_last or (check.ask_nodes and nodes):
                 questions[check] = check.ask_last or _question(check, nodes)
         answers = self._ask(questions, hopeless=self._failed if patient else self._checks)
-        news = {check: answer for check, answer in answers.items() if check not in self._failed}
-        return _together(answers), _together(news)
+        failures = {check: [one for one in found if one.counts] for check, found in answers.items()}
+        news = {check: self._unreported(check, found) for check, found in answers.items()}
+        return _together(failures), _together(news)
 
-    def _ask(self, questions: Mapping[Check, Ask], hopeless: Collection[Check] = ()) -> dict[Check, Answer]:
+    def _unreported(self, check: Check, found: list[Finding]) -> list[Finding]:
+        reported = {(one.code, one.subject, one.counts) for one in self._failed.get(check, ())}
+        return [one for one in found if (one.code, one.subject, one.counts) not in reported]
+
+    def _ask(self, questions: Mapping[Check, Ask], hopeless: Collection[Check] = ()) -> dict[Check, list[Finding]]:
         """Ask each check, and wait for it until its time is over; not if it is hopeless, or fails as it did before."""
         observer = self._observer
         deadlines = {check: observer.site.clock.deadline(check.again) for check in questions}
-        answers: dict[Check, Answer] = {}
+        for_warnings = observer.site.clock.deadline(WARNS_AFTER)
+        answers: dict[Check, list[Finding]] = {}
 
-        def ask_one(check: Check, observer: Observer) -> Answer:
-            answers[check] = ask(questions[check], observer)
-            return answers[check]
+        def settled(check: Check, observer: Observer) -> Answer:
+            found = answers[check] = self._new(_found(check, ask(questions[check], observer)))
+            waits = any(one.counts for one in found) or (found and not for_warnings.expired())
+            return no(in_words(found)) if waits else yes("")
 
         for check, deadline in deadlines.items():
-            first = ask_one(check, observer)
-            if first.verdict not in _GOOD and first != self._failed.get(check) and check not in hopeless:
-                with suppress(NotMet, CantTell, NotThere):
-                    condition = Condition(check.title, partial(ask_one, check))
+            first = settled(check, observer)
+            if first.verdict != "yes" and answers[check] != self._failed.get(check) and check not in hopeless:
+                with suppress(NotMet):
+                    condition = Condition(check.title, partial(settled, check))
                     wait_until(condition, deadline.remaining(), observer, every=EVERY)
         return answers
+
+    def _new(self, found: list[Finding]) -> list[Finding]:
+        """Return what the checks didn't find before the first fault, at the site's levels.
+
+        A site that a test has made unsafe came back broken.
+        """
+        new = [
+            one
+            for one in self._levels.of(found)
+            if one.level not in _TOLERATED or (one.code, one.subject) not in self._known
+        ]
+        return self._levels.of(
+            replace(one, level="fail", verdict="rejected") if one.level == "unsafe" else one for one in new
+        )
 
     def _boot_ids(self) -> dict[str, str | None]:
         """Return the nodes' boot ids as they were seen last. Every snapshot reads them."""
@@ -109,9 +152,16 @@ def _question(check: Check, nodes: Nodes) -> Ask:
     return (check.ask_again or check.ask) if of_nodes is None else lambda observer: of_nodes(observer, nodes)
 
 
-def _together(answers: Mapping[Check, Answer]) -> Answer:
-    titled = {
-        f"no longer true: {check.title}" if answer.verdict == "no" else check.title: answer
-        for check, answer in answers.items()
-    }
-    return together(titled, f"{len(answers)} readiness checks pass again")
+def _found(check: Check, answer: Answer) -> list[Finding]:
+    return [] if answer.verdict == "not_there" else list(answer.found(check.code, check.title))
+
+
+def _together(answers: Mapping[Check, list[Finding]]) -> Answer:
+    titled = {}
+    for check, found in answers.items():
+        if any(one.verdict == "rejected" for one in found):
+            titled[f"no longer true: {check.title}"] = no(in_words(found))
+        elif found:
+            titled[check.title] = cant_tell(in_words(found))
+    findings = tuple(one.noting("new since the first fault") for found in answers.values() for one in found)
+    return replace(together(titled, f"{len(answers)} readiness checks pass again"), findings=findings)

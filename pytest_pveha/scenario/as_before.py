@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 
 from pytest_pveha.errors import CantTell, NotMet, SiteError
 from pytest_pveha.handles.guest import Guest, Guests
-from pytest_pveha.observe.answer import Answer, cant_tell, no, together
-from pytest_pveha.observe.audits import Scene
+from pytest_pveha.observe.answer import Answer
+from pytest_pveha.observe.audits import Scene, found_or
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import same_guest
 from pytest_pveha.observe.state.snapshot import Snapshot
+from pytest_pveha.observe.unobserved import note_unobserved
 from pytest_pveha.readiness.again import EVERY, RepeatedChecks
 from pytest_pveha.scenario.returned_nodes import SameNodes
+from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.levels import Levels
 
 STARTS = 120.0
 """Seconds that guests get together until their applications and clocks are right."""
@@ -26,10 +29,10 @@ BOOTS = 600.0
 class Baseline:
     """The readiness checks that passed, the sizes of the nodes, and the marks of the guests."""
 
-    def __init__(self, observer: Observer, running: Iterable[str] = ()) -> None:
+    def __init__(self, observer: Observer, running: Iterable[str] = (), levels: Levels | None = None) -> None:
         """Ask the site. ``running`` are all guests that run; of VMs outside the inventory only the agent is asked."""
         self._observer = observer
-        self.checks = RepeatedChecks(observer)
+        self.checks = RepeatedChecks(observer, levels or Levels())
         self.nodes = SameNodes(observer)
         named = observer.site.guests
         others = [sid for sid in running if sid.startswith("vm:") and sid not in named.sids]
@@ -45,15 +48,14 @@ class Baseline:
                 places[sid] = node
         return places
 
-    def elsewhere(self, places: Mapping[str, str]) -> dict[str, Answer]:
-        """Return those of the guests that aren't the same on these nodes. At home they may be the same again.
+    def elsewhere(self, places: Mapping[str, str]) -> list[Finding]:
+        """Return how the guests differ on these nodes. At home they may be the same again.
 
-        Guests that don't answer are left to the rules for every test.
+        Guests that don't respond are left to the rules for every test.
         """
-        answers = self._compare(places, good=("yes", "cant_tell"))
-        return {sid: no(f"on {places[sid]} {answer.saw}") for sid, answer in answers.items() if answer.verdict == "no"}
+        return self._compare(places, matters=_was_seen)
 
-    def guests(self, scene: Scene, *earlier: Mapping[str, Answer]) -> Answer:
+    def guests(self, scene: Scene, earlier: Iterable[Finding] = ()) -> Answer:
         """Say whether the guests that run are the same, and work.
 
         Writes for each that was started anew what can't be observed: the report lists that as not proven.
@@ -64,46 +66,45 @@ class Baseline:
         try:
             running, restarted = scene.running(), scene.restarted()
         except SiteError as error:
-            return cant_tell(str(error))
+            unknown = same_guest.AGENT_OR_PAGE_SILENT.unknown("we can't tell which guests restarted", "", str(error))
+            return found_or([*earlier, unknown], "")
         for guest in self._guests:
             if guest.sid in restarted and (missing := same_guest.unobserved(guest, self._marks[guest.sid])):
-                line = {"condition": f"identity of {guest.sid} after its restart", "within": 0.0}
-                saw = f"not observed: {missing}"
-                self._observer.write("expect", {**line, "low": None, "high": None, "outcome": "not_there", "saw": saw})
+                note_unobserved(self._observer, f"identity of {guest.sid} after its restart", missing)
         # agents that the inventory doesn't name are only asked after a restart: there may be a thousand
         watched = {guest.sid for guest in self._guests if guest.pages or guest.agent or guest.canary}
         running = {sid: node for sid, node in running.items() if sid in watched or sid in restarted}
-        answers = self._compare(running, good=("yes",))
-        changed = [guest for guest in self._guests if guest.sid in answers.keys() - restarted.keys()]
-        changed = [guest for guest in changed if answers[guest.sid].verdict == "no"]
-        for guest in changed:
-            answers[guest.sid] = cant_tell(
-                f"{answers[guest.sid].saw}; it kept running, so its owners may have done that"
-            )
-        if changed:
-            self._marks |= same_guest.read_marks(self._observer, changed)
-        for sid, answer in (item for found in earlier for item in found.items()):
-            other = answers.get(sid)
-            if other is None or other.verdict != "no":
-                answers[sid] = answer
-            elif other.saw not in answer.saw:
-                answers[sid] = no(f"{other.saw}; {answer.saw}")
-        return together(answers, f"{len(answers)} guests are the same")
+        found = self._compare(running, matters=lambda finding: True)
+        kept_running = [finding for finding in found if finding.subject not in restarted]
+        if changed := {finding.subject for finding in kept_running if _was_seen(finding)}:
+            self._marks |= same_guest.read_marks(self._observer, [one for one in self._guests if one.sid in changed])
+        findings = [
+            *earlier,
+            *(finding for finding in found if finding.subject in restarted),
+            *(one.at("warning").noting("it kept running, so its owners may have done that") for one in kept_running),
+        ]
+        return found_or(findings, f"{len(running)} guests are the same")
 
-    def _compare(self, places: Mapping[str, str], good: tuple[str, ...]) -> dict[str, Answer]:
-        """Compare these guests, each on its node, with their marks. Wait a while for those without a good answer."""
-        guests = [guest for guest in self._guests if guest.sid in places]
-        answers: dict[str, Answer] = {}
+    def _compare(self, places: Mapping[str, str], matters: Callable[[Finding], bool]) -> list[Finding]:
+        """Compare these guests, each on its node, with their marks. Wait a while for those that differ."""
+        guests = {guest.sid: guest for guest in self._guests if guest.sid in places}
+        differing: dict[str, list[Finding]] = {sid: [] for sid in guests}
 
         def compare(observer: Observer) -> Answer:
-            for guest in guests:
-                if guest.sid not in answers or answers[guest.sid].verdict not in good:
-                    answers[guest.sid] = same_guest.compare(observer, guest, places[guest.sid], self._marks[guest.sid])
-            return together({sid: answer for sid, answer in answers.items() if answer.verdict not in good}, "they are")
+            for sid in list(differing):
+                found = same_guest.compare(observer, guests[sid], places[sid], self._marks[sid])
+                differing[sid] = list(filter(matters, found))
+                if not differing[sid]:
+                    del differing[sid]
+            return found_or([finding for found in differing.values() for finding in found], "they are")
 
         if compare(self._observer).verdict != "yes":
-            silent = [guest for guest in guests if answers[guest.sid].verdict not in ("no", *good)]
+            silent = [guests[sid] for sid, found in differing.items() if not any(map(_was_seen, found))]
             within = STARTS if all(guest.probes for guest in silent) else BOOTS
             with suppress(NotMet, CantTell):
                 wait_until(Condition("guests are the same as before", compare), within, self._observer, every=EVERY)
-        return answers
+        return [finding for found in differing.values() for finding in found]
+
+
+def _was_seen(finding: Finding) -> bool:
+    return finding.level != "unknown"

@@ -11,7 +11,7 @@ from pytest_pveha.judge.own_measures import origin
 from pytest_pveha.judge.registry import MEASURES, UNWATCHED
 from pytest_pveha.observe.audits import CLUSTER
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.scenario.objectives import Objective
+from pytest_pveha.scenario.objectives import Default, Objective
 
 
 class Claims:
@@ -78,6 +78,7 @@ class Claims:
                     "op": op,
                     "objective": value,
                     "unit": measure.unit,
+                    **({"default": True} if isinstance(value, Default) else {}),
                     **origin(measure.measure),
                 },
             )

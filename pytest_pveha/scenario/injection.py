@@ -8,11 +8,12 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import CantTell, HarmSeen, NotMet, SiteError, WrongMachine
+from pytest_pveha.errors import CantTell, NotMet, SiteError, WrongMachine
 from pytest_pveha.faults.fault import Fault, Reach
 from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.faults.safety.interlock import SiteSurvey
+from pytest_pveha.faults.safety.sentinel import harm_seen
 from pytest_pveha.faults.safety.session import Session
 from pytest_pveha.faults.verbs import TRIAL_GRACE, TRIAL_LIMIT
 from pytest_pveha.handles import corosync
@@ -26,6 +27,7 @@ from pytest_pveha.observe.watchers.bmc_log import BmcLogs
 from pytest_pveha.observe.watchers.explained import Explained
 from pytest_pveha.observe.watchers.milestones import note_fences
 from pytest_pveha.scenario.watch import Watch
+from pytest_pveha.terms.finding import define
 
 CUTS = frozenset({"network", "quorum"})
 """Families of fault that are tried for a moment first, if they take more than one node away."""
@@ -47,6 +49,14 @@ REJOIN = 60.0
 
 DATA_AGAIN = 300.0
 """Seconds in which what was written during a trial has all its copies again."""
+
+NOT_WHOLE_AFTER_TRIAL = define(
+    "trial-cut-did-harm",
+    "the cluster didn't recover from a trial cut of {seconds:duration}, so the longer cut was not made",
+    "Run “pvecm status” and “ha-manager status”; where an LRM's timestamp is old, read "
+    "“journalctl -u watchdog-mux -u pve-ha-lrm”",
+    ends_test=True,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -196,12 +206,7 @@ class Injection:
             if site.has_ceph and not standing:  # a fault in force may have cost it copies
                 wait_until(ceph.clean(), DATA_AGAIN, observer)
         except (NotMet, CantTell) as error:
-            raise HarmSeen(
-                f"a cut of {TRIAL:g} s was undone, and the cluster is not whole again: {error.last_seen}; the longer "
-                f"cut was not made, the campaign ends. Type `pvecm status` and `ha-manager status`; where an LRM's "
-                f"stamp is old, `journalctl -u watchdog-mux -u pve-ha-lrm` there says why it is not fed; then, once "
-                f"repaired, `pytest -m readiness` says whether the site is fit again"
-            ) from error
+            raise harm_seen(NOT_WHOLE_AFTER_TRIAL("", error.last_seen, seconds=TRIAL)) from error
 
     def hand_over(self, to: Nodes) -> None:
         """Stop each CRM that leads until one of these nodes is master; then start them again.

@@ -20,6 +20,12 @@ class Objective:
         return self.by_tier[guest.tier]
 
 
+class Default(float):
+    """An allowed slowdown that the inventory doesn't set. The site never promised it, so missing it is a warning."""
+
+    __slots__ = ()
+
+
 LIVE = 10.0
 """Seconds a VM may be away in a live migration: 0.03 to 0.15 were measured, and a restart takes longer than this."""
 
@@ -47,7 +53,10 @@ class Objectives:
         self.live = Live("live", self.rto.by_tier)
         self.rpo = Objective("rpo", {name: tier.rpo for name, tier in tiers.items()})
         self.write_stall = Objective("write_stall", {name: tier.write_stall for name, tier in tiers.items()})
-        self.slowdown, self.rebuild_slowdown = block.slowdown, block.rebuild_slowdown
+        self.slowdown, self.rebuild_slowdown = (
+            value if key in block.model_fields_set else Default(value)
+            for key, value in (("slowdown", block.slowdown), ("rebuild_slowdown", block.rebuild_slowdown))
+        )
         self.fence_margin = block.fence_margin
         self.fence_path = block.fence_path
         self.rtt, self.jitter = block.rtt * 1000, block.jitter * 1000

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from contextlib import suppress
 from dataclasses import dataclass
+from typing import Final
 
 from pytest_pveha.errors import CantTell, NotMet, SiteError
-from pytest_pveha.observe.answer import Answer, cant_tell, no, together, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, yes
+from pytest_pveha.observe.audits import found_or
 from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.unobserved import note_unobserved
 from pytest_pveha.readiness.again import EVERY
+from pytest_pveha.terms.finding import define
 
 MIB = 1 << 20
 
@@ -19,6 +23,17 @@ kernel reserve (proc(5)), such as for a crash kernel. One module of 32 is more t
 
 REPORTS = 180.0
 """Seconds in which pvestatd reports a node's size, and an LRM its services. Each does so every ten seconds."""
+
+SMALLER: Final = define(
+    "node-lacks-hardware",
+    "{subject} came back with {missing}",
+    "Check the BMC's event log and the firmware settings of {subject} for disabled memory modules or CPUs",
+)
+LRM_IDLE: Final = define(
+    "lrm-not-working",
+    "the LRM of {subject} doesn't confirm its guests ({guests}), so it may not start any",
+    "Run “journalctl -u pve-ha-lrm” on {subject}",
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,9 +71,9 @@ class SameNodes:
         booted = [name for name, boot_id in self._boots.items() if boot_id != earlier[name]]
         before = {name: self._sizes.pop(name) for name in booted if name in self._sizes}
         for name in (name for name in booted if name not in before):
-            line = {"condition": f"memory and CPUs of {name} after its boot", "within": 0.0, "low": None, "high": None}
-            saw = "not observed: the cluster didn't report them before"
-            observer.write("expect", {**line, "outcome": "not_there", "saw": saw})
+            note_unobserved(
+                observer, f"memory and CPUs of {name} after its boot", "the cluster didn't report them before"
+            )
 
         def sized(observer: Observer) -> Answer:
             now = _sizes(observer) if booted else {}
@@ -66,26 +81,30 @@ class SameNodes:
             unknown = [name for name in before if name not in now]
             return cant_tell(f"the cluster doesn't report the size of {', '.join(unknown)}") if unknown else yes("")
 
-        answers = {"sizes": self._wait(Condition("the nodes report their size", sized))}
+        findings = []
+        if (sizes := self._wait(Condition("the nodes report their size", sized))).verdict != "yes":
+            findings.append(
+                SMALLER.unknown("we can't tell whether the nodes have their memory and CPUs", "", sizes.saw)
+            )
         for name, size in before.items():
             if name in self._sizes and (missing := self._sizes[name].lacks(size)):
-                answers[name] = no(f"it returned with {' and '.join(missing)}")
-        answers["HA"] = self._wait(Condition("the LRMs have confirmed their services", _confirmed))
-        return together(answers, f"{len(before)} nodes that booted have their memory and CPUs, and the LRMs work")
+                findings.append(SMALLER(name, missing=missing))
+        lrms = self._wait(Condition("the LRMs have confirmed their services", _confirmed))
+        findings += lrms.found(LRM_IDLE, "Every LRM confirms its guests")
+        return found_or(findings, f"{len(before)} nodes that booted have their memory and CPUs, and the LRMs work")
 
     def _wait(self, condition: Condition) -> Answer:
-        """Return the condition's answer. One that isn't yes gets some time."""
-        answer = ask(condition.ask, self._observer)
-        try:
-            return (
-                answer
-                if answer.verdict == "yes"
-                else yes(wait_until(condition, REPORTS, self._observer, every=EVERY).saw)
-            )
-        except NotMet as error:
-            return no(error.last_seen)
-        except CantTell as error:
-            return cant_tell(error.last_seen)
+        """Return the condition's last answer. One that isn't yes gets some time."""
+        answers = [ask(condition.ask, self._observer)]
+
+        def again(observer: Observer) -> Answer:
+            answers.append(ask(condition.ask, observer))
+            return answers[-1]
+
+        if answers[-1].verdict != "yes":
+            with suppress(NotMet, CantTell):
+                wait_until(Condition(condition.name, again), REPORTS, self._observer, every=EVERY)
+        return answers[-1]
 
     def _boot_ids(self) -> dict[str, str | None]:
         return {name: self._observer.last(f"boot_id/{name}") for name in self._observer.site.nodes.names}
@@ -109,9 +128,8 @@ def _confirmed(observer: Observer) -> Answer:
     """
     site = observer.site
     services = site.cluster.manager(site.clock.deadline(READ)).services
-    waiting = [
-        f"the LRM of {row.node} doesn't confirm that {sid} runs"
-        for sid, row in sorted(services.items())
-        if sid in site.guests.sids and row.state == "started" and not row.running
-    ]
-    return no(f"{', '.join(waiting)}; see `journalctl -u pve-ha-lrm` there") if waiting else yes("they have")
+    waiting: dict[str, list[str]] = {}
+    for sid, row in sorted(services.items()):
+        if sid in site.guests.sids and row.state == "started" and not row.running:
+            waiting.setdefault(row.node, []).append(sid)
+    return found_or([LRM_IDLE(node, guests=sids) for node, sids in waiting.items()], "they have")

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
-from functools import partial
 from typing import Any, TypeVar
 
 import pytest
@@ -26,7 +25,7 @@ from pytest_pveha.judge import Measure, violations
 from pytest_pveha.judge.registry import UNWATCHED
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.arbiters import MonWitness
-from pytest_pveha.observe.audits import CLUSTER, Audit, Scene, asked, audit
+from pytest_pveha.observe.audits import Audit, asked, audit
 from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.copies import RestoredCopy, keep_apart
 from pytest_pveha.observe.fence_paths import survey
@@ -42,22 +41,18 @@ from pytest_pveha.observe.watchers.guest_ends import note_guest_ends
 from pytest_pveha.observe.watchers.witness import Witness
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.scenario.as_before import Baseline
+from pytest_pveha.scenario.audits import CANARIES_CLEARED, Aftermath
 from pytest_pveha.scenario.claims import Claims
 from pytest_pveha.scenario.injection import FaultRequest, Guarding, Injection
 from pytest_pveha.scenario.objectives import WITHOUT_QUORUM, Objective, Objectives
 from pytest_pveha.scenario.site_ceph import need_data_without
 from pytest_pveha.scenario.watch import Watch
-from pytest_pveha.terms.finding import carried_by
+from pytest_pveha.terms.finding import Finding, carried_by
 
 CALMLY, CLOSELY = 5.0, 2.0
 """Seconds between two looks while a test lets time pass; the second in a cut whose first seconds count."""
 
 Thing = TypeVar("Thing")
-
-
-def _given(answer: Answer, scene: Scene) -> Answer:
-    del scene
-    return answer
 
 
 class Scenario:
@@ -95,14 +90,14 @@ class Scenario:
         self._clock = observer.site.clock
         self._found = found
         self._register = register
-        self._settle = objectives.settle
+        self._objectives = objectives
         self._as_before = as_before
         self._keep_going = keep_going
         self._left_changed = False
         self._session = Session(observer, register, dead_men)
         self._watch = Watch(observer, dead_men.run, before, objectives, addresses)
         self._injection = Injection(observer, self._watch, self._session, dead_men, guard, self._examine_guests)
-        self._not_the_same: dict[str, Answer] = {}
+        self._not_the_same: list[Finding] = []
         self._unprovable: dict[str, str] = {}
         """Measure → why this site can't prove it."""
         self._claims = Claims(observer, begin=self.before_claims)
@@ -361,10 +356,20 @@ class Scenario:
     def _write_audit(self, asked: Audit | Check, answer: Answer) -> None:
         self._observer.write("audit", {"audit": asked.name, **answer.to_json(asked.code, asked.title)})
 
-    def _scene(self) -> Scene:
+    def _scene(self) -> Aftermath:
         injection = self._injection
-        victims, news = frozenset(injection.victims), injection.explained.news
-        return Scene(self._observer, self._found, self.before, victims, injection.journals, news)
+        return Aftermath(
+            self._observer,
+            self._found,
+            self.before,
+            frozenset(injection.victims),
+            injection.journals,
+            lambda: injection.explained.news,
+            watch=self._watch,
+            objectives=self._objectives,
+            remembered=self._as_before,
+            meanwhile=self._not_the_same,
+        )
 
     # --- finish ------------------------------------------------------------------------------------------------------
 
@@ -384,9 +389,8 @@ class Scenario:
                 self._heal()
             finally:
                 with self._clock.shielded():
-                    if left := self._watch.ledger.clear():
-                        line = {"audit": "canaries", "answer": "cant_tell", "saw": "; ".join(left)}
-                        self._observer.write("audit", line)
+                    if (answer := asked(CANARIES_CLEARED, self._scene())).verdict != "yes":
+                        self._write_audit(CANARIES_CLEARED, answer)
 
     def _examine_guests(self) -> None:
         """Remember what is wrong with guests that HA has moved. It may not show once they are home again.
@@ -395,8 +399,19 @@ class Scenario:
         """
         if self._as_before is not None and (moved := self._as_before.moved(self.before)):
             self._watch.failed_requests()
-            unasked = {sid: node for sid, node in moved.items() if sid not in self._not_the_same}
-            self._not_the_same |= self._as_before.elsewhere(unasked)
+            reported = {finding.subject for finding in self._not_the_same if finding.counts}
+            unasked = {sid: node for sid, node in moved.items() if sid not in reported}
+            self._not_the_same += self._as_before.elsewhere(unasked)
+
+    def _audit(self) -> None:
+        scene = self._scene()
+        answers = audit(scene)
+        note_guest_ends(scene)
+        for one, answer in answers:
+            self._write_audit(one, answer)
+        found = {one.name: answer.found(one.code, one.title) for one, answer in answers}
+        # a change that only warns must be recorded too, or every later test would report it
+        self._left_changed = bool(found["configuration"]) or any(one.counts for one in found.get("ready", ()))
 
     def _heal(self) -> None:
         try:
@@ -404,7 +419,7 @@ class Scenario:
                 self._watch.ledger.stop()
                 if self._session.touched:  # else every difference is the work of others
                     self._examine_guests()
-                    heal_site(self._observer, self._found, self._settle)
+                    heal_site(self._observer, self._found, self._objectives.settle)
                     if unhealed := self._session.unhealed:
                         raise HealFailed(
                             f"the site is DIRTY: it looks as it was found, but {', '.join(unhealed)} was not seen "
@@ -412,27 +427,7 @@ class Scenario:
                         )
                     self._observer.questions.clear()
                     self._register.closed()
-                    answers: dict[str, Answer] = {}
-                    if self._as_before is not None:
-                        answers["ready"] = self._as_before.checks.after_test()
-                    if any(guest.canary for guest in self._site.guests):
-                        answers["canaries_write"] = self._watch.ledger.write_again()
-                    scene = self._scene()
-                    answers |= {invariant.name: answer for invariant, answer in audit(scene)}
-                    note_guest_ends(scene)
-                    if self._as_before is not None:
-                        found = self._not_the_same, self._watch.failed_requests()
-                        answers["same_guests"] = self._as_before.guests(scene, *found)
-                        answers["same_nodes"] = self._as_before.nodes.after_test()
-                    self._watch.catch_up()
-                    with suppress(SiteError):  # the audit same_guests says why
-                        answers["as_fast"] = self._watch.as_fast(scene.restarted())
-                    known = {one.name: one for one in CLUSTER}
-                    for name, answer in answers.items():
-                        self._write_audit(known.get(name) or Audit(name, name, partial(_given, answer)), answer)
-                    self._left_changed = any(
-                        name in answers and answers[name].verdict != "yes" for name in ("ready", "configuration")
-                    )
+                    self._audit()
         finally:
             with self._clock.shielded():
                 if self._session.touched:

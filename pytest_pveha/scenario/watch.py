@@ -15,7 +15,6 @@ from pytest_pveha.judge.measured import Measured
 from pytest_pveha.judge.measures.slowness import ENOUGH, FEW
 from pytest_pveha.judge.measures.writes import mean_of, write_ratio
 from pytest_pveha.judge.rules import WATCHERS
-from pytest_pveha.observe.answer import Answer, cant_tell, no, together, yes
 from pytest_pveha.observe.arbiters import MonWitness
 from pytest_pveha.observe.audits import CLUSTER
 from pytest_pveha.observe.observer import READ, Observer
@@ -23,7 +22,7 @@ from pytest_pveha.observe.state.addresses import Addresses
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.observe.watchers.canary_writes import CanaryWrites
 from pytest_pveha.observe.watchers.ceph_witness import CephWitness
-from pytest_pveha.observe.watchers.cluster_tasks import ClusterTasks, work_under_way
+from pytest_pveha.observe.watchers.cluster_tasks import ClusterTasks
 from pytest_pveha.observe.watchers.guest_processes import guest_processes
 from pytest_pveha.observe.watchers.registry import Watchers, named
 from pytest_pveha.observe.watchers.sampler import PortTarget
@@ -32,7 +31,8 @@ from pytest_pveha.observe.watchers.slow_probes import SlowProbes, slow_probes
 from pytest_pveha.observe.watchers.vm_counters import vm_counters
 from pytest_pveha.observe.watchers.witness import Witness
 from pytest_pveha.scenario.answer_times import AnswerTimes
-from pytest_pveha.scenario.objectives import Objectives
+from pytest_pveha.scenario.objectives import Default, Objectives
+from pytest_pveha.terms.finding import Finding
 
 BEFORE_FAULT = 5.0
 """Least seconds of fast probing before a test's first fault. The slowest probe is asked twice in that time."""
@@ -51,12 +51,6 @@ TOLD = 0.1
 
 CATCH_UP = 10.0
 """Seconds in which every probe is asked again."""
-
-WARMS_UP = 300.0
-"""Seconds in which a guest that has moved or booted must be as fast as before."""
-
-GLANCE = 1.5
-"""Seconds for a first timing of such a guest. Only one that seems slower then is timed for longer."""
 
 CANARIES_WRITE = 8 * SECOND
 """Nanoseconds for which canaries write before a fault: enough for 30 writes, even if only four succeed in a second."""
@@ -142,6 +136,7 @@ class Watch:
                 for guest in canaries
             },
             "slowdown": objectives.slowdown,
+            "slowdown_is_default": isinstance(objectives.slowdown, Default),
             "settle": objectives.settle,
             "audits": [audit.name for audit in CLUSTER if site.cluster.proxmox or not audit.of_proxmox],
         }
@@ -186,35 +181,8 @@ class Watch:
         }
         return any(drive.storage not in elsewhere for drive in drives if not drive.medium)
 
-    def as_fast(self, places: Mapping[str, str]) -> Answer:
-        """Say whether these guests, each on its node, answer and write as fast as before the first fault.
-
-        A guest that has just booted or moved may be slow for a while. So it is timed again and again, and counts as
-        slower only if it surely is every time.
-        """
-        site, objective = self._observer.site, self._objectives.slowdown
-        timed = {guest.sid for guest in site.guests if guest.probes or guest.canary}
-        left = {sid: node for sid, node in places.items() if sid in timed}
-        until, answers = site.clock.deadline(WARMS_UP), dict[str, Answer]()
-        for sid, _, times in self._slowdowns(left, GLANCE) if left else ():
-            if max(times.low, times.value or 0) > objective:
-                answers[sid] = cant_tell(f"on {left[sid]} it seemed slower than before, and couldn't be timed again")
-            answers.setdefault(sid, yes(""))
-        left = {sid: left[sid] for sid, answer in answers.items() if answer.verdict != "yes"}
-        while left and not until.expired():
-            self._observer.tell("guests are as fast as before", together(answers, "").saw)
-            timings = self._slowdowns(left, CANARIES_WRITE / SECOND)
-            for sid, what, times in sorted(timings, key=lambda row: row[2].low):  # the worst counts
-                saw = f"on {left[sid]} {what} {times} as long as before ({times.about}; allowed: {objective:g})"
-                answers[sid] = no(saw) if times.low > objective else yes(saw)
-            left = {sid: left[sid] for sid, answer in answers.items() if answer.verdict != "yes"}
-        answer = together(answers, f"{len(answers)} guests that moved or started anew were timed, and none is slower")
-        if left and (work := work_under_way(self._observer)):
-            return cant_tell(f"{answer.saw}; that may be because of {work}")
-        return answer
-
-    def _slowdowns(self, places: Mapping[str, str], seconds: float) -> Iterator[tuple[str, str, Measured]]:
-        """Time the guests. Yield for each how many times as long as before something takes."""
+    def slowdowns(self, places: Mapping[str, str], seconds: float) -> Iterator[tuple[str, str, Measured]]:
+        """Time the guests, each on its node. Yield how many times as long as before the first fault something takes."""
         clock = self._observer.site.clock
         with self.fast(), self.ledger.timing(places) as writes:
             self._times.afresh(clock.now().mono)
@@ -223,15 +191,15 @@ class Watch:
             self.mark()
             clock.sleep(TOLD)
         for sid in places:
-            yield from ((sid, "its answers take", times) for times in self._times.slowdowns(sid))
+            yield from ((sid, "its responses take", times) for times in self._times.slowdowns(sid))
         for sid, (before, now) in writes.items():
             if before.total() >= FEW and now:
                 yield sid, "its writes take", write_ratio(mean_of(before), mean_of(now))
 
-    def failed_requests(self) -> dict[str, Answer]:
-        """Return the VMs whose disk requests have failed since the first fault."""
+    def failed_requests(self) -> list[Finding]:
+        """Return a finding for each VM whose disk requests have failed since the first fault."""
         counters = self._watchers.started(vm_counters)
-        return {} if counters is None else counters.failed()
+        return [] if counters is None else counters.failed()
 
     def catch_up(self) -> None:
         """Give the probes time to see the end of an outage, such as of a container that has just come home."""

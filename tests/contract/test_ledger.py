@@ -224,7 +224,7 @@ def test_the_readers_lines_are_what_the_judge_measures(here: Here, folder: Path)
         LiveClock().sleep(0.5)  # the last look must find new writes
     finally:
         bench.ledger.stop()
-    assert bench.ledger.clear() == []
+    assert bench.ledger.clear() == {}
     facts = bench.facts()
     assert writes.judge_lost_writes(facts, "vm:101", {}).high == 0
     stall = writes.judge_write_stall(facts, "vm:101", {})

@@ -108,7 +108,7 @@ class Site:
     def over(self) -> None:
         """Nothing is read any more, and nothing of ours is left in the guest."""
         self.ledger.stop()
-        assert self.ledger.clear() == []
+        assert self.ledger.clear() == {}
 
     def close(self) -> None:
         for machine in self.machines:

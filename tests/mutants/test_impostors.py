@@ -22,11 +22,9 @@ def test_what_only_looks_like_the_guest_is_named() -> None:
         outcome = whole_run.run(inventory, here, "-k", "other-1", suites=SUITE)
     test = outcome.test("other-1")
     assert test["verdict"] == "rejected", outcome.output
-    (saw,) = (line.data["saw"] for line in outcome.journal if line.data.get("audit") == "same_guests")
-    for words in (
-        "shows another page",
-        "host name is debian-template",
-        "clock is 3600 s behind",
-        "17 requests",
-    ):
-        assert words in saw
+    assert {(found["code"], found["level"]) for found in test["findings"]} == {
+        ("guest-shows-other-page", "warning"),
+        ("guest-has-other-name", "fail"),
+        ("guest-clock-wrong", "fail"),
+        ("disk-requests-failed", "fail"),
+    }

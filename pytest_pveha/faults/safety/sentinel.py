@@ -14,6 +14,7 @@ from pytest_pveha.handles.cluster import GuestRow, Membership
 from pytest_pveha.handles.power_offs import powered_off
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.observer import READ, View
+from pytest_pveha.terms.finding import Finding, carrying, define, in_words
 
 GUESTS_EVERY = 10 * SECOND
 """Nodes report their guests every ten seconds (pvestatd), so asking more often shows nothing new."""
@@ -41,7 +42,47 @@ DECIDES = 30 * SECOND
 _STOPS = re.compile(r"(?:qm|vz)(?:stop|shutdown|suspend|reboot|migrate|destroy)")
 """Types of tasks after which a guest may be stopped or gone (qemu-server, pve-container)."""
 
-_ENDS = "healed at once, the campaign ends"
+NODE_LOST = define(
+    "other-node-lost",
+    "{subject} dropped out of the cluster, although the fault was not aimed at it",
+    "Check whether {subject} shares a power feed, a switch or its only corosync link with the part that failed",
+    ends_test=True,
+)
+QUORUM_LOST = define(
+    "unplanned-quorum-loss",
+    "the cluster lost quorum, although enough votes should have been left",
+    "Run “pvecm status”, and check that the remaining nodes reach each other and the quorum device",
+    ends_test=True,
+)
+GIVEN_UP = define(
+    "ha-gave-up",
+    "HA gave up on {subject} (state error)",
+    "Read its start tasks and fix the cause; then run “ha-manager set {subject} --state disabled”, and start it again",
+    ends_test=True,
+)
+GUEST_DOWN = define(
+    "bystander-down",
+    "{subject} went down on {node}, although the fault was not aimed at it",
+    "Read the guest's tasks and the journal of {node} to see what stopped it",
+    ends_test=True,
+)
+CEPH_FULL = define(
+    "ceph-became-full",
+    "Ceph became full, so it refuses all writes",
+    "Run “ceph osd df”, and free or add enough space for a rebuild",
+    ends_test=True,
+)
+CEPH_INACTIVE = define(
+    "ceph-stopped-serving",
+    "{inactive} of Ceph's {total} placement groups served no data for {seconds:duration}, so disks hung",
+    "Run “ceph health detail”, and check the pools' size, min_size and failure domain",
+    ends_test=True,
+)
+
+
+def harm_seen(*findings: Finding) -> HarmSeen:
+    """Return the error that heals the faults at once and ends the run."""
+    return carrying(HarmSeen(f"{in_words(findings)}; the fault is undone at once, and the run ends"), *findings)
 
 
 @dataclass(slots=True, eq=False)
@@ -182,18 +223,11 @@ class Sentinel:
         # if the cluster decides which side loses, the answer may come from the losing side
         meant = any(reach.quorum.intended or reach.sides for reach in reaches)
         quorum = not view.membership.quorate and not meant
-        if lost and not any(reach.nodes for reach in reaches):
-            raise HarmSeen(
-                f"the fault was to cost no node, but the cluster lost {', '.join(lost)}"
-                f"{' and quorum' if quorum else ''} (no corosync link was left, or a reset): {_ENDS}"
-            )
         if lost:
-            raise HarmSeen(
-                f"{', '.join(lost)} was lost too, while only {_names(reaches)} was to be"
-                f"{', and with it quorum' if quorum else ''}: {_ENDS}"
-            )
+            meant_for = f"the fault was meant to take down {_names(reaches)}"
+            raise harm_seen(*(NODE_LOST(node, meant_for) for node in lost), *[QUORUM_LOST()] * quorum)
         if quorum and not self._undecided(reaches):
-            raise HarmSeen(f"the cluster lost quorum, which was not to happen: {_ENDS}")
+            raise harm_seen(QUORUM_LOST())
         if not quorum:
             self._unquorate_since = None
 
@@ -215,7 +249,7 @@ class Sentinel:
         given_up = sorted(sid for sid, row in view.manager.services.items() if row.state == "error")
         ours = [sid for sid in given_up if sid in self.site.guests.sids and sid not in self._in_error]
         if ours:
-            raise HarmSeen(f"HA gave up {', '.join(ours)} (state error): {_ENDS}")
+            raise harm_seen(*map(GIVEN_UP, ours))
 
     def _bystanders(self) -> None:
         """Raise HarmSeen if a guest went down that the faults weren't meant to take.
@@ -240,15 +274,14 @@ class Sentinel:
             if there is None and self._wished(sid):
                 continue
             if there is None:
-                raise HarmSeen(f"{sid} ran on {was.node} and is gone, while it was not to be touched: {_ENDS}")
+                raise harm_seen(GUEST_DOWN(sid, "the cluster no longer lists it", node=was.node))
             if there.status == "unknown":
                 hidden[sid] = was
             elif there.status == "stopped" and not there.lock:
                 if (down := self._is_down(sid, there.node)) is None:
                     hidden[sid] = was
                 elif down and not self._wished(sid) and not self._powered_off(sid, there.node):
-                    where = f"ran on {was.node} and is stopped on {there.node}"
-                    raise HarmSeen(f"{sid} {where}, while it was not to be touched: {_ENDS}")
+                    raise harm_seen(GUEST_DOWN(sid, f"it is stopped on {there.node}", node=was.node))
         self._unlisted(hidden)
 
     def _unlisted(self, guests: Mapping[str, GuestRow]) -> None:
@@ -270,10 +303,8 @@ class Sentinel:
                 return
         self._missed = {sid for sid in guests if sid not in here}
         if gone := sorted(self._missed & missed):
-            homes = ", ".join(f"{sid} ran on {guests[sid].node}" for sid in gone)
-            raise HarmSeen(
-                f"{homes}, and no node that is left has its process, while it was not to be touched: {_ENDS}"
-            )
+            saw = "no remaining node has its process"
+            raise harm_seen(*(GUEST_DOWN(sid, saw, node=guests[sid].node) for sid in gone))
 
     def _recovered(self, guests: Mapping[str, GuestRow]) -> None:
         """Stop excusing a guest that went down once we see its process. The API's list alone may be old."""
@@ -329,16 +360,14 @@ class Sentinel:
             return
         self.site.clock.sleep(A_READ)
         if full := sorted(FULL.intersection(status.checks)):
-            raise HarmSeen(f"Ceph is full ({', '.join(full)}: {status.messages.get(full[0], '')}): {_ENDS}")
+            raise harm_seen(CEPH_FULL("", status.messages.get(full[0], ""), checks=full))
         if not status.inactive:
             self._inactive_since = None
         elif self._inactive_since is None:
             self._inactive_since = now
         elif now - self._inactive_since >= PGS_PATIENCE:
-            raise HarmSeen(
-                f"{status.inactive} of {sum(status.pgs.values())} placement groups have served no data for "
-                f"{(now - self._inactive_since) / SECOND:.0f} s: {_ENDS}; `ceph health detail` says which, and why"
-            )
+            seconds = (now - self._inactive_since) // SECOND
+            raise harm_seen(CEPH_INACTIVE(inactive=status.inactive, total=sum(status.pgs.values()), seconds=seconds))
 
 
 def _names(reaches: Iterable[Reach]) -> str:

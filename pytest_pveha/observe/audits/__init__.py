@@ -1,21 +1,23 @@
 """Invariants that must hold after every test, whatever it broke.
 
-An audit is a function with the decorator ``invariant`` in any file here.
+An audit is a function with the decorator ``invariant`` in any file here. Those that need more than a ``Scene`` are in
+``scenario/audits.py``.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from importlib import import_module
 from pkgutil import iter_modules
+from typing import Any, TypeVar
 
-from pytest_pveha.observe.answer import Answer
+from pytest_pveha.observe.answer import Answer, wrong, yes
 from pytest_pveha.observe.audits.scene import Scene as Scene
 from pytest_pveha.observe.condition import ask
-from pytest_pveha.terms.finding import CODES, Code, literal
+from pytest_pveha.terms.finding import CODES, Code, Finding, literal
 
-Ask = Callable[[Scene], Answer]
+S = TypeVar("S", bound=Scene)
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,11 +26,13 @@ class Audit:
 
     name: str
     title: str
-    ask: Ask
+    ask: Callable[[Any], Answer]
     of_proxmox: bool = False
     """Whether it is about Proxmox VE, so that it is not asked on a site without it."""
     found: Code | None = None
     """The code of its findings, if it has words of its own."""
+    only_if: Callable[[Any], bool] | None = None
+    """Says whether the test has anything that the audit is about."""
 
     @property
     def code(self) -> Code:
@@ -36,22 +40,35 @@ class Audit:
         return self.found or Code(self.name, f"the check “{literal(self.title)}” failed", "Read what it found")
 
 
-_REGISTERED: dict[str, Audit] = {}
+AUDITS: dict[str, Audit] = {}
+"""Every audit by its name."""
+
 _RANKS: dict[str, int] = {}
 """The audits that follow every test, each with its place among them."""
 
 
 def invariant(
-    name: str, title: str, code: Code | None = None, *, rank: int = 100, of_proxmox: bool = False, always: bool = True
-) -> Callable[[Ask], Ask]:
-    """Register the function as an audit. Unless it is asked ``always``, a test must ask for it with ``run.audit``."""
+    name: str,
+    title: str,
+    code: Code | None = None,
+    *,
+    rank: int = 100,
+    of_proxmox: bool = False,
+    always: bool = True,
+    only_if: Callable[[S], bool] | None = None,
+) -> Callable[[Callable[[S], Answer]], Callable[[S], Answer]]:
+    """Register the function as an audit. Unless it is asked ``always``, a test must ask for it with ``run.audit``.
 
-    def register(function: Ask) -> Ask:
-        if name in _REGISTERED:
+    Args:
+        code: that of an answer without findings, such as "can't tell" when a node doesn't respond.
+    """
+
+    def register(function: Callable[[S], Answer]) -> Callable[[S], Answer]:
+        if name in AUDITS:
             raise ValueError(f"two audits have the name {name}")
-        _REGISTERED[name] = Audit(name, title, function, of_proxmox, code)
+        AUDITS[name] = Audit(name, title, function, of_proxmox, code, only_if)
         if code is None:
-            CODES.append(_REGISTERED[name].code)
+            CODES.append(AUDITS[name].code)
         if always:
             _RANKS[name] = rank
         return function
@@ -59,20 +76,33 @@ def invariant(
     return register
 
 
+def found_or(findings: Sequence[Finding], good: str) -> Answer:
+    """Return the answer with these findings; yes if there are none."""
+    return wrong(*findings) if findings else yes(good)
+
+
+def _after_every_test() -> tuple[Audit, ...]:
+    return tuple(AUDITS[name] for name in sorted(_RANKS, key=_RANKS.__getitem__))
+
+
 for _file in iter_modules(__path__):
     import_module(f"{__name__}.{_file.name}")
 
-CLUSTER = tuple(_REGISTERED[name] for name in sorted(_RANKS, key=_RANKS.__getitem__))
-"""The audits that follow every test."""
+CLUSTER = _after_every_test()
+"""The audits of this folder that follow every test. The judge expects the answer of each."""
 
-RING = _REGISTERED["ring_quiet"]
+RING = AUDITS["ring_quiet"]
 """For tests that break nothing. Then corosync has no reason to complain."""
 
 
 def audit(scene: Scene) -> list[tuple[Audit, Answer]]:
-    """Ask every audit that is about something the site has."""
+    """Ask every audit that follows a test, and is about something that the site has."""
     proxmox = scene.observer.site.cluster.proxmox
-    return [(audit, asked(audit, scene)) for audit in CLUSTER if proxmox or not audit.of_proxmox]
+    return [
+        (one, asked(one, scene))
+        for one in _after_every_test()
+        if (proxmox or not one.of_proxmox) and (one.only_if is None or one.only_if(scene))
+    ]
 
 
 def asked(one: Audit, scene: Scene) -> Answer:

@@ -2,13 +2,48 @@
 
 from __future__ import annotations
 
-from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
-from pytest_pveha.observe.audits import invariant
+from typing import Final
+
+from pytest_pveha.observe.answer import Answer
+from pytest_pveha.observe.audits import found_or, invariant
 from pytest_pveha.observe.audits.scene import Scene
 from pytest_pveha.observe.observer import READ
+from pytest_pveha.terms.finding import define
+
+TWICE: Final = define(
+    "guest-runs-twice",
+    "{subject} runs on several nodes at once ({nodes})",
+    "Stop it at once where “ha-manager status” doesn't list it, and check its disks for damage",
+)
+NOWHERE: Final = define(
+    "guest-not-running",
+    "{subject} runs on no node after the test",
+    "Read the guest's last start task in the task log, fix the cause, and start it",
+)
+NOT_STOPPED: Final = define(
+    "guest-not-stopped",
+    "{subject} runs on {node}, although HA should keep it {wanted}",
+    "Find out from the task log of {node} what started it",
+)
+REMOVED: Final = define(
+    "guest-removed",
+    "somebody removed {subject} from the cluster during the run",
+    "Take it out of the inventory with “pveha init --update”, and repeat the test",
+    "unknown",
+)
+STUCK: Final = define(
+    "service-stuck",
+    "HA left {subject} in state {state}",
+    "Run “journalctl -u pve-ha-crm” on the CRM master; after an error, set the service to disabled, then to started",
+)
+OTHER_STATE: Final = define(
+    "service-in-other-state",
+    "HA has {subject} in state {state} instead of {wanted}",
+    "Run “ha-manager status”, and “journalctl -u pve-ha-lrm” on the guest's node",
+)
 
 
-@invariant("runs_once", "Each guest runs exactly once", rank=3)
+@invariant("runs_once", "Each guest runs exactly once", NOWHERE, rank=3)
 def _once(scene: Scene) -> Answer:
     wanted = _wanted(scene)
     where: dict[str, list[str]] = {}
@@ -18,24 +53,20 @@ def _once(scene: Scene) -> Answer:
         waiting |= processes.waiting
         for sid in processes.ages:
             where.setdefault(sid, []).append(node.name)
-    wrong = [f"{sid} on {' and '.join(nodes)}" for sid, nodes in sorted(where.items()) if len(nodes) > 1]
+    wrong = [TWICE(sid, nodes=nodes) for sid, nodes in sorted(where.items()) if len(nodes) > 1]
     gone = _removed(scene)
     for sid in scene.observer.site.guests.sids:
         if sid in gone:
             continue
         state = wanted.get(sid, "not under HA")
         if sid not in where and state not in ("stopped", "disabled", "ignored"):
-            wrong.append(f"{sid} nowhere")
+            wrong.append(NOWHERE(sid))
         if sid in where and sid not in waiting and state in ("stopped", "disabled"):
-            wrong.append(f"{sid} on {where[sid][0]}, though {state} is asked for")
-    if wrong:
-        return no("; ".join(wrong))
-    if gone:
-        return cant_tell(f"somebody removed {', '.join(gone)}; take it out of the inventory")
-    return yes("each guest's process runs exactly once, where it should")
+            wrong.append(NOT_STOPPED(sid, node=where[sid][0], wanted=state))
+    return found_or([*wrong, *map(REMOVED, gone)], "each guest's process runs exactly once, where it should")
 
 
-@invariant("services", "Every HA service is as asked for, none in error", rank=4, of_proxmox=True)
+@invariant("services", "Every HA service is as asked for, none in error", STUCK, rank=4, of_proxmox=True)
 def _services(scene: Scene) -> Answer:
     """Every HA service is in its configured state, and a disabled one is stopped.
 
@@ -48,12 +79,13 @@ def _services(scene: Scene) -> Answer:
         for sid, state in wanted.items()
         if before is None or before.get(sid) == state
     }
-    wrong = [
-        f"{sid} {row.state}" + (f" instead of {asked[sid]}" if sid in asked else "")
-        for sid, row in sorted(manager.services.items())
-        if row.state in ("error", "fence", "recovery") or row.state != asked.get(sid, row.state)
-    ]
-    return no(", ".join(wrong)) if wrong else yes("every service is in its configured state, none in error")
+    wrong = []
+    for sid, row in sorted(manager.services.items()):
+        if row.state in ("error", "fence", "recovery"):
+            wrong.append(STUCK(sid, state=row.state))
+        elif row.state != asked.get(sid, row.state):
+            wrong.append(OTHER_STATE(sid, state=row.state, wanted=asked[sid]))
+    return found_or(wrong, "every service is in its configured state, none in error")
 
 
 def _wanted(scene: Scene) -> dict[str, str]:

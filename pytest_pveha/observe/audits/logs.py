@@ -2,23 +2,35 @@
 
 from __future__ import annotations
 
-from pytest_pveha.observe.answer import Answer, cant_tell
-from pytest_pveha.observe.audits import invariant
+from typing import Final
+
+from pytest_pveha.errors import SiteError
+from pytest_pveha.observe.answer import Answer
+from pytest_pveha.observe.audits import found_or, invariant
 from pytest_pveha.observe.audits.scene import Scene
-from pytest_pveha.observe.news import HEADLINES, Expected, scan
+from pytest_pveha.observe.news import HEADLINES, UNREAD, Expected, scan
+from pytest_pveha.terms.finding import define
 
 RING_NEWS = ("token-late", "retransmits", "link-down", "member-lost", "held-up")
 
+GAP: Final = define(
+    "log-has-gap",
+    "the journal of {subject} lacks corosync's line about the lost node, so it may lack errors too",
+    "Check “systemctl status systemd-journald” on {subject}, and `to_syslog` in corosync.conf",
+    "unknown",
+)
 
-@invariant("bad_news", "No node's journal has bad news that was not declared", rank=8)
+
+@invariant("bad_news", "No node's journal has bad news that was not declared", UNREAD, rank=8)
 def _news(scene: Scene) -> Answer:
-    answer = scan(scene.observer.site.nodes, scene.journal, scene.news)
-    if answer.verdict == "yes" and (gaps := _gaps(scene)):
-        return cant_tell(
-            f"the journal of {', '.join(gaps)} has a gap: it lacks corosync's line about the node that was lost. "
-            f"`systemctl status systemd-journald` there, and `to_syslog` in corosync.conf, may say why"
-        )
-    return answer
+    answer = scan(scene.observer.site.nodes, scene.journal, scene.news())
+    if any(finding.code == UNREAD.name for finding in answer.findings):
+        return answer
+    try:
+        gaps = [GAP(node) for node in _gaps(scene)]
+    except SiteError as error:
+        gaps = [UNREAD.unknown("we can't tell whether the nodes' journals are complete", "", str(error))]
+    return found_or([*answer.findings, *gaps], answer.saw)
 
 
 def _gaps(scene: Scene) -> list[str]:
@@ -33,7 +45,7 @@ def _gaps(scene: Scene) -> list[str]:
     ]
 
 
-@invariant("ring_quiet", "No node's corosync complains of its network", always=False)
+@invariant("ring_quiet", "No node's corosync complains of its network", UNREAD, always=False)
 def _ring(scene: Scene) -> Answer:
     """No journal has lines that corosync writes when its network is not good enough."""
     others = [Expected(name) for name in HEADLINES if name not in RING_NEWS]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from pytest_pveha.clock import SECOND
@@ -26,8 +27,8 @@ class Scene:
     victims: frozenset[str]
     """Nodes that were meant to die."""
     journals: Journals
-    news: tuple[Expected, ...] = ()
-    """Lines that the journals may have."""
+    news: Callable[[], tuple[Expected, ...]] = tuple
+    """Returns the lines that the journals may have. Their times end when the cluster is seen to be whole again."""
     _processes: dict[str, Processes] = field(default_factory=dict)
     _lines: dict[str, list[JournalLine] | SiteError] = field(default_factory=dict)
 

@@ -10,6 +10,7 @@ import re
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
+from typing import Final
 
 from cryptography import x509
 from cryptography.x509.oid import NameOID
@@ -19,8 +20,8 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.agent import Agent
 from pytest_pveha.handles.application import Page
 from pytest_pveha.handles.guest import Guest
-from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.terms.finding import Finding, define
 
 LOOKS = 3
 """How often a page is read at first. What differs between these answers isn't compared later."""
@@ -36,6 +37,34 @@ FILLED, FEW = 2 / 3, 5
 """The part of a page's number of texts that it must have again, unless it lacks only a few: news replace each other."""
 
 EXPIRED = ", expired"
+
+OTHER_PAGE: Final = define(
+    "guest-shows-other-page",
+    "{subject} shows a different web page on {node} than before the fault",
+    "Open {page}, and check that the application has its data and its database on every node",
+    "warning",
+)
+OTHER_CERTIFICATE: Final = define(
+    "guest-has-other-certificate",
+    "{subject} presents a different or expired certificate on {node}",
+    "Check that the server of {page} finds its current certificate when it starts",
+)
+OTHER_NAME: Final = define(
+    "guest-has-other-name",
+    "{subject} has the host name {name} on {node}, instead of {before}",
+    "Check that the guest starts from its own disk on every node, and its cloud-init settings",
+)
+WRONG_CLOCK: Final = define(
+    "guest-clock-wrong",
+    "the clock of {subject} is {seconds:duration} {direction} on {node}",
+    "Check the VM's option `localtime`, and that its time service starts at boot",
+)
+AGENT_OR_PAGE_SILENT: Final = define(
+    "guest-not-identified",
+    "we can't tell whether {subject} works on {node}",
+    "Open the guest's console, and check that it has booted and that its agent and application start at boot",
+    "unknown",
+)
 
 _ERROR = re.compile(
     r"\b(?:error establishing|(?:database|fatal|server|application|connection) error|service unavailable|bad gateway|"
@@ -141,46 +170,44 @@ def _inside(observer: Observer, guest: Guest, node: str) -> tuple[str | None, fl
     return name, (told - (asked.utc + answered.utc) / 2) / SECOND
 
 
-def compare(observer: Observer, guest: Guest, node: str, before: Marks) -> Answer:
-    """Say whether the guest, which runs on that node, has its marks again. What it had not is not asked for.
+def compare(observer: Observer, guest: Guest, node: str, before: Marks) -> list[Finding]:
+    """Return how the guest, which runs on that node, differs from its marks. What it had not is not asked for.
 
     Texts that have changed on the same page are taken out of the marks, so that news don't add up during a night.
     """
-    wrong: list[str] = []
-    silent: list[str] = []
+    sid, wrong, silent = guest.sid, list[Finding](), list[str]()
     for page in guest.pages:
         if page.url not in before.pages:
             continue
         if (shown := _shown(observer, page)) is None:
-            silent.append(f"{page} doesn't answer")
+            silent.append(f"{page} doesn't respond")
             continue
         stable = before.pages[page.url]
         if how := _differs(stable, shown[0]):
-            wrong.append(f"{page} shows another page, {how}")
+            wrong.append(OTHER_PAGE(sid, f"{page} {how}", node=node, page=str(page)))
         else:
             before.pages[page.url] = stable & shown[0]
         if (was := before.certificates.get(page.url)) and shown[1] not in (was, was.removesuffix(EXPIRED)):
-            wrong.append(f"{page} has another certificate ({was} → {shown[1] or 'none'})")
+            wrong.append(OTHER_CERTIFICATE(sid, f"{was} → {shown[1] or 'none'}", node=node, page=str(page)))
     if before.name is not None:
         name, ahead = _inside(observer, guest, node)
         if name is None:
-            silent.append("its agent answered before the fault, and doesn't now")
+            silent.append("its agent responded before the fault, and doesn't now")
         elif name != before.name:
-            wrong.append(f"its host name is {name}, not {before.name}")
+            wrong.append(OTHER_NAME(sid, node=node, name=name, before=before.name))
         if before.clock and ahead is not None and abs(ahead) > CLOCK:
-            wrong.append(f"its clock is {abs(ahead):.0f} s {'ahead' if ahead > 0 else 'behind'}")
-    if wrong:
-        return no("; ".join(wrong))
-    return cant_tell("; ".join(silent)) if silent else yes("the same guest")
+            direction = "ahead" if ahead > 0 else "behind"
+            wrong.append(WRONG_CLOCK(sid, node=node, seconds=round(abs(ahead)), direction=direction))
+    return [*wrong, AGENT_OR_PAGE_SILENT(sid, "; ".join(silent), node=node)] if silent else wrong
 
 
 def _differs(stable: frozenset[str], shown: frozenset[str]) -> str:
     """Return why these texts are of another page than the stable ones; empty if they aren't."""
     if stable - shown and (errors := sorted(_errors(shown) - _errors(stable))):
-        return f"which says {errors[0]!r}"
+        return f"says {errors[0]!r}"
     emptied = len(shown) < FILLED * len(stable) and len(stable) - len(shown) > FEW
     if emptied or len(stable & shown) < MOST * len(stable):
-        return f"which has only {len(stable & shown)} of its {len(stable)} texts"
+        return f"has only {len(stable & shown)} of its {len(stable)} texts"
     return ""
 
 

@@ -15,10 +15,11 @@ from pytest_pveha.clock import SECOND, Deadline, Task
 from pytest_pveha.errors import CantTell, NotMet, ProtocolError, SiteError
 from pytest_pveha.handles.canary import PART, Canary, ProgramFailed, WriterStatus, parse
 from pytest_pveha.handles.guest import Guest
-from pytest_pveha.observe.answer import Answer, cant_tell, no, together, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, no, together, wrong, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.watchers.durable_writes import DurableWrites
+from pytest_pveha.terms.finding import define
 
 CALM: Final = 60
 """Seconds between two readings of a canary while nothing is broken."""
@@ -47,6 +48,12 @@ RECOVERS: Final = 120.0
 """Seconds that canaries get together until they write again."""
 GIVE_UP: Final = 180
 """Seconds in which a canary must answer at the end, so that our program can be removed from it."""
+
+CANNOT_WRITE: Final = define(
+    "guest-cannot-write",
+    "{subject} can no longer write to its disk",
+    "Run “dmesg” and “df” in the guest: look for a read-only or full file system, and for hung disks",
+)
 
 
 class CanaryWrites:
@@ -112,10 +119,15 @@ class CanaryWrites:
 
         try:
             return yes(wait_until(Condition("canaries write", write), RECOVERS, self._observer, every=AGAIN).saw)
-        except NotMet as error:
-            return no(error.last_seen)
-        except CantTell as error:
-            return cant_tell(error.last_seen)
+        except (NotMet, CantTell) as error:
+            findings = [
+                CANNOT_WRITE(sid, answer.saw)
+                if answer.verdict == "no"
+                else CANNOT_WRITE.unknown(f"we can't tell whether {sid} can write to its disk", sid, answer.saw)
+                for sid, answer in answers.items()
+                if answer.verdict != "yes"
+            ]
+            return wrong(*findings) if findings else cant_tell(error.last_seen)
 
     def breaking(self) -> None:
         """End the time whose writes ``timing`` compares with. Only the first call counts."""
@@ -137,9 +149,9 @@ class CanaryWrites:
             with suppress(SiteError):
                 timed[sid] = self._readers[sid].usual, self._readers[sid].took(places[sid], size)
 
-    def clear(self) -> list[str]:
-        """Remove our program and its files from all canaries. Return why that failed, for each where it did."""
-        left = [trouble for reader in self._readers.values() if (trouble := reader.clear())]
+    def clear(self) -> dict[str, str]:
+        """Remove our program and its files from all canaries. Return the guests where that failed, with the reason."""
+        left = {sid: trouble for sid, reader in self._readers.items() if (trouble := reader.clear())}
         self._readers.clear()
         self._pace = Pace()
         return left
@@ -284,10 +296,10 @@ class Reader:
                 if _fresh(*canary.tail(self._deadline(), size)):
                     return yes("a write has reached its disk")
         except ProgramFailed as error:
-            return fails(f"can't write on {node}: {error}")
+            return fails(f"on {node}: {error}")
         except SiteError as error:
             return cant_tell(str(error))
-        return fails(f"can't write on {node}: no write reached its disk within {WRITES} s")
+        return fails(f"on {node}: no write reached its disk within {WRITES} s")
 
     def size(self, node: str) -> int:
         """Return the bytes of the ledger now; the guest runs on that node."""
@@ -317,7 +329,7 @@ class Reader:
             except SiteError as error:
                 self._node = ""
                 if until.expired():
-                    return f"our program and its files may still be in {self._guest.sid}: {error}"
+                    return str(error) or type(error).__name__
                 self._clock.sleep(AGAIN)
             else:
                 return ""

@@ -9,13 +9,15 @@ import threading
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
+from typing import Final
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.vm_counts import Counts
-from pytest_pveha.observe.answer import Answer, no
 from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.unobserved import note_unobserved
 from pytest_pveha.observe.watchers.registry import Watchers, watcher
+from pytest_pveha.terms.finding import Finding, define
 
 EVERY = 30
 """Seconds between two readings. Each makes a node ask all its QEMUs, as pvestatd does every ten seconds."""
@@ -25,6 +27,12 @@ SLACK = 2
 
 HALTED = ("paused", "io-error", "internal-error", "guest-panicked")
 """States in which a QEMU runs no processor, and that no guest chooses (QEMU, qapi/run-state.json)."""
+
+REQUESTS_FAILED: Final = define(
+    "disk-requests-failed",
+    "{count} disk requests of {subject} failed on {node}",
+    "Check the guest's file systems, and the paths from {node} to its storage",
+)
 
 
 @dataclass(slots=True)
@@ -50,7 +58,7 @@ class VmCounters:
         self._watched = tuple(watched) if observer.site.cluster.proxmox else ()
         self._since = self._clock.now().mono
         self._qemus: dict[tuple[str, str], _Qemu] = {}
-        self._failed: dict[str, Answer] = {}
+        self._failed: dict[str, Finding] = {}
         self._counted: set[str] = set()
         """VMs whose failed requests could be compared at the last reading."""
         self._lock = threading.Lock()
@@ -58,14 +66,14 @@ class VmCounters:
         self._read()
         self._task = self._clock.spawn("vm-counters", self._loop)
 
-    def failed(self) -> dict[str, Answer]:
-        """Return the VMs whose disk requests have failed during the test.
+    def failed(self) -> list[Finding]:
+        """Return a finding for each VM whose disk requests have failed during the test.
 
         The counts are lost when a QEMU process ends, so call this before guests move.
         """
         self._read()
         with self._lock:
-            return dict(self._failed)
+            return list(self._failed.values())
 
     def stop(self) -> None:
         """Ask a last time, and write whose failed disk requests are unknown."""
@@ -75,9 +83,8 @@ class VmCounters:
         self._counted.clear()
         self._read()
         if unknown := sorted({sid for sid in self._watched if sid.startswith("vm:")} - self._counted):
-            saw = f"not observed: QEMU didn't report them for {', '.join(unknown)}"
-            line = {"condition": "no disk request of a VM fails", "within": 0.0, "low": None, "high": None}
-            self._observer.write("expect", {**line, "outcome": "not_there", "saw": saw})
+            why = f"QEMU didn't report them for {', '.join(unknown)}"
+            note_unobserved(self._observer, "no disk request of a VM fails", why)
 
     def _loop(self) -> None:
         while not self._over:
@@ -108,7 +115,7 @@ class VmCounters:
         if counts.failed is not None and qemu.failed_before is not None:
             self._counted.add(sid)
             if (failed := counts.failed - qemu.failed_before) > 0:
-                self._failed[sid] = no(f"{failed} requests to its disks have failed on {node}")
+                self._failed[sid] = REQUESTS_FAILED(sid, count=failed, node=node)
         if counts.page_faults is not None:
             if counts.page_faults < qemu.page_faults:
                 self._write(f"reboots/{sid}", "rebooted", qemu.read_at, now, "balloon driver")

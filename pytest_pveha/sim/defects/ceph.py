@@ -191,7 +191,7 @@ def osd_flaps(site: Site) -> None:
     "they ran out of memory in recovery, and start again much later",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="rejected",
-    finds="harm-seen",
+    finds="ceph-stopped-serving",
     site="ceph",
     long=True,
 )
@@ -231,7 +231,7 @@ def cut_osds_flap(site: Site) -> None:
     "an OSD with a damaged log, which is asked only once the others are gone; one loss at a time is survived",
     caught_by="suites/storage/test_maintenance_plus_loss.py::test_loss_while_a_node_is_off_for_work[other-1]",
     verdict="rejected",
-    finds="harm-seen",
+    finds="ceph-stopped-serving",
     site="four copies",
 )
 def second_loss_hangs(site: Site) -> None:

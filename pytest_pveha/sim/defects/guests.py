@@ -144,7 +144,7 @@ def error_page_after_recovery(site: Site) -> None:
     "the agent's service is not enabled at boot, or waits for a device that is gone",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="inconclusive",
-    finds="canaries",
+    finds="canary-not-removed",
     long=True,
 )
 def agent_hangs_after_recovery(site: Site) -> None:

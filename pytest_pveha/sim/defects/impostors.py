@@ -19,7 +19,7 @@ _POWER_LOSS = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[othe
     "a recovered web server shows its default page",
     "the disk with its content isn't mounted in the guest",
     caught_by=_TEST,
-    verdict="rejected",
+    verdict="accepted",
 )
 def default_page_after_recovery(site: Site) -> None:
     default = "<html><head><title>Welcome to nginx!</title></head><body>Thank you for using nginx.</body></html>"
@@ -61,7 +61,7 @@ def failing_disk_after_recovery(site: Site) -> None:
     "the other nodes have one dead path to the storage",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    finds="same_guests",
+    finds="disk-requests-failed",
     long=True,
 )
 def failing_disk_away_from_home(site: Site) -> None:
@@ -72,8 +72,8 @@ def failing_disk_away_from_home(site: Site) -> None:
     "a web server shows its default page on every node but its own",
     "its content is on a mount that only its own node has",
     caught_by=_POWER_LOSS,
-    verdict="rejected",
-    finds="same_guests",
+    verdict="accepted",
+    finds="guest-shows-other-page",
     site="web pages",
     long=True,
 )
@@ -86,7 +86,7 @@ def default_page_away_from_home(site: Site) -> None:
     "the volume with its certificate isn't mounted, so it makes one itself",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    finds="same_guests",
+    finds="guest-has-other-certificate",
     naming=("CN=localhost",),
     site="certificate",
     long=True,
@@ -102,7 +102,7 @@ def default_certificate_after_recovery(site: Site) -> None:
     "the renewed one was only loaded, and the old one is still in the file that it reads at its start",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    finds="same_guests",
+    finds="guest-has-other-certificate",
     naming=("O=Simulated",),
     site="certificate",
     long=True,
@@ -116,7 +116,7 @@ def expired_certificate_after_recovery(site: Site) -> None:
     "the storage's controller fails over when it loses a client",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    finds="same_guests",
+    finds="disk-requests-failed",
     naming=("vm:107", "pve3"),
     long=True,
 )
@@ -130,8 +130,8 @@ def failing_disk_of_a_bystander(site: Site) -> None:
     "once a node was lost, a web server on another node shows an error page, with status 200",
     "it doesn't connect again to its database, which was on the lost node",
     caught_by=_POWER_LOSS,
-    verdict="inconclusive",
-    finds="same_guests",
+    verdict="accepted",
+    finds="guest-shows-other-page",
     naming=("vm:106",),
     site="web pages",
     long=True,

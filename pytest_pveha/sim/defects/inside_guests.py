@@ -55,7 +55,7 @@ def unprobed_bystander_keeps_rebooting(site: Site) -> None:
     "its file system needs a check, and waits for somebody to type yes",
     caught_by="suites/quorum/test_quorum_loss.py::test_long_loss_of_quorum_resets_the_site",
     verdict="inconclusive",
-    finds="same_guests",
+    finds="guest-not-identified",
     naming=("vm:107",),
     long=True,
 )

@@ -25,7 +25,7 @@ def _link_down(to: Node, link: int = 0) -> str:
     "/var/log/journal was removed to spare the system disk, or Storage=volatile is set",
     caught_by=_POWER_LOSS,
     verdict="inconclusive",
-    finds="bad_news",
+    finds="log-incomplete",
 )
 def journal_in_memory(site: Site) -> None:
     site.replace("journal_on_disk", lambda on_disk, node: False)
@@ -36,7 +36,7 @@ def journal_in_memory(site: Site) -> None:
     "the disk's cache lied about what it had written when the power failed",
     caught_by=_POWER_LOSS,
     verdict="inconclusive",
-    finds="bad_news",
+    finds="log-incomplete",
 )
 def journal_damaged_by_crash(site: Site) -> None:
     def damage(node: Node) -> None:
@@ -51,7 +51,7 @@ def journal_damaged_by_crash(site: Site) -> None:
     "SystemMaxUse is small, and what a loss brings about fills it",
     caught_by=_POWER_LOSS,
     verdict="inconclusive",
-    finds="bad_news",
+    finds="log-incomplete",
 )
 def journal_rotated_away(site: Site) -> None:
     def rotate(node: Node) -> None:
@@ -70,7 +70,7 @@ def journal_rotated_away(site: Site) -> None:
     "their root disk is nearly full, and journald keeps its distance (SystemKeepFree)",
     caught_by=_POWER_LOSS,
     verdict="inconclusive",
-    finds="bad_news",
+    finds="log-incomplete",
 )
 def journal_stops(site: Site) -> None:
     full: set[str] = set()
@@ -83,7 +83,7 @@ def journal_stops(site: Site) -> None:
     "it retries without a pause, and RateLimitBurst allows 10000 lines in 30 s",
     caught_by=_POWER_LOSS,
     verdict="inconclusive",
-    finds="bad_news",
+    finds="log-incomplete",
     naming=("corosync.service",),
 )
 def journal_drops_lines(site: Site) -> None:
@@ -97,8 +97,8 @@ def journal_drops_lines(site: Site) -> None:
     "after a lost node is back, a corosync link to it goes down every forty seconds",
     "a cable was touched when the node was repaired",
     caught_by=_POWER_LOSS,
-    verdict="rejected",
-    finds="bad_news",
+    verdict="accepted",
+    finds="log-link-down",
 )
 def link_flaps_after_recovery(site: Site) -> None:
     def flap(node: Node, to: Node) -> None:
@@ -113,7 +113,7 @@ def link_flaps_after_recovery(site: Site) -> None:
     "its network card renegotiates the link's speed",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    finds="bad_news",
+    finds="log-quorum-lost",
 )
 def returned_node_loses_quorum(site: Site) -> None:
     def lose(node: Node) -> None:
@@ -128,8 +128,8 @@ def returned_node_loses_quorum(site: Site) -> None:
     "when a node is lost, a corosync link to it goes up and down a thousand times within a minute",
     "a switch recalculates its spanning tree, and blocks the port in between",
     caught_by=_POWER_LOSS,
-    verdict="rejected",
-    finds="bad_news",
+    verdict="accepted",
+    finds="log-link-down",
 )
 def link_flaps_a_thousand_times(site: Site) -> None:
     def lost(victim: Node) -> None:
@@ -144,8 +144,8 @@ def link_flaps_a_thousand_times(site: Site) -> None:
     "when a node is lost, a corosync link between two others goes down for a moment",
     "a switch recalculates its spanning tree, and blocks more than the port of the lost node",
     caught_by=_POWER_LOSS,
-    verdict="rejected",
-    finds="bad_news",
+    verdict="accepted",
+    finds="log-link-down",
     long=True,
 )
 def link_between_others_flaps(site: Site) -> None:
@@ -160,8 +160,8 @@ def link_between_others_flaps(site: Site) -> None:
     "when corosync's link 0 is lost, link 1 goes down for a moment, too",
     "link 1 shares its cable with a backup, and is overloaded once it carries the cluster",
     caught_by="suites/quorum/test_link_loss.py::test_loss_of_a_link_everywhere[0]",
-    verdict="rejected",
-    finds="bad_news",
+    verdict="accepted",
+    finds="log-link-down",
     site="two links",
     long=True,
 )
@@ -210,7 +210,7 @@ def journal_ends_before_the_fence(site: Site) -> None:
     "journald forwards to a log server on the lost node, and blocks",
     caught_by=_POWER_LOSS,
     verdict="inconclusive",
-    finds="bad_news",
+    finds="log-has-gap",
     long=True,
 )
 def one_journal_has_a_gap(site: Site) -> None:

@@ -49,7 +49,7 @@ def guest_does_not_restart(site: Site) -> None:
     "both hang on one overloaded power feed, or a corosync bug takes others down (corosync issue 705)",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[crm-master]",
     verdict="rejected",
-    finds="boot_ids",
+    finds="other-node-reset",
 )
 def other_node_reboots_too(site: Site) -> None:
     site.on("power_lost", site.drag_down_another)
@@ -60,7 +60,7 @@ def other_node_reboots_too(site: Site) -> None:
     "its LRM lost its lock on a slow cluster file system, and got it back just before its watchdog fired",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node",
     verdict="rejected",
-    finds="bad_news",
+    finds="log-fenced",
     long=True,
 )
 def another_is_fenced_too(site: Site) -> None:
@@ -170,7 +170,7 @@ def recovery_piles_up(site: Site) -> None:
     "it used a service on the lost node, or ran out of memory when others came",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="rejected",
-    finds="harm-seen",
+    finds="bystander-down",
     naming=("vm:107", "pve3"),
 )
 def protected_guest_dies(site: Site) -> None:
@@ -186,7 +186,7 @@ def protected_guest_dies(site: Site) -> None:
     "its storage was reached through the lost node, or its disk is damaged",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="rejected",
-    finds="harm-seen",
+    finds="ha-gave-up",
     naming=("vm:103",),
 )
 def guest_given_up(site: Site) -> None:

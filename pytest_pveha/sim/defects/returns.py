@@ -18,7 +18,7 @@ _POWER_LOSS = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[othe
     "the firmware found errors in its memory test, and switched those modules off",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    finds="same_nodes",
+    finds="node-lacks-hardware",
     long=True,
 )
 def returns_with_half_its_memory(site: Site) -> None:
@@ -30,7 +30,7 @@ def returns_with_half_its_memory(site: Site) -> None:
     "the firmware lost its settings, and SMT is off",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    finds="same_nodes",
+    finds="node-lacks-hardware",
     long=True,
 )
 def returns_with_half_its_cpus(site: Site) -> None:
@@ -42,7 +42,7 @@ def returns_with_half_its_cpus(site: Site) -> None:
     "it can't fork its workers, because a limit for its tasks took effect with the boot",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    finds="same_nodes",
+    finds="lrm-not-working",
     long=True,
 )
 def returned_lrm_starts_nothing(site: Site) -> None:
@@ -53,8 +53,8 @@ def returned_lrm_starts_nothing(site: Site) -> None:
     "guests take 200 ms for an answer once they are back on a node that has booted",
     "the node came back in a power-saving mode, or its network card at a lower speed",
     caught_by=_POWER_LOSS,
-    verdict="rejected",
-    finds="as_fast",
+    verdict="accepted",
+    finds="guest-stays-slower",
     long=True,
 )
 def answers_slowly_at_home(site: Site) -> None:
@@ -65,8 +65,8 @@ def answers_slowly_at_home(site: Site) -> None:
     "the writes of guests take ten times as long once they are back on a node that has booted",
     "the node came back with one path to its storage, or with its controller's cache switched off",
     caught_by=_POWER_LOSS,
-    verdict="rejected",
-    finds="as_fast",
+    verdict="accepted",
+    finds="guest-stays-slower",
     long=True,
 )
 def writes_slowly_at_home(site: Site) -> None:

@@ -34,7 +34,7 @@ def _first_room(site: Site) -> list[Node]:
     "the provider took the fibre's long way round, or the second site is in another town than planned",
     caught_by="suites/stretched/test_latency.py::test_ways_between_the_rooms",
     verdict="rejected",
-    finds="ring_quiet",
+    finds="log-token-late",
     site="two rooms",
 )
 def rooms_far_apart(site: Site) -> None:
@@ -103,7 +103,7 @@ def tiebreaker_far_away(site: Site) -> None:
     "the third site's line ends in one of the two, though the plan shows it between them",
     caught_by="suites/stretched/test_site_loss.py::test_site_loss[other-room]",
     verdict="rejected",
-    finds="harm-seen",
+    finds="unplanned-quorum-loss",
     site="two rooms",
 )
 def tiebreaker_behind_one_room(site: Site) -> None:
@@ -120,7 +120,7 @@ def tiebreaker_behind_one_room(site: Site) -> None:
     "it is a virtual machine that was moved into that room, or hangs on its UPS",
     caught_by="suites/stretched/test_site_loss.py::test_site_loss[other-room]",
     verdict="rejected",
-    finds="harm-seen",
+    finds="unplanned-quorum-loss",
     site="two rooms",
     long=True,
 )
@@ -133,7 +133,7 @@ def tiebreaker_loses_room(site: Site) -> None:
     "the tiebreaker's site routes between the rooms: the direct line is down, or was never taken",
     caught_by="suites/stretched/test_tiebreaker_loss.py::test_tiebreaker_node_loss",
     verdict="rejected",
-    finds="harm-seen",
+    finds="other-node-lost",
     naming=("pve5",),
     site="two rooms and a node",
     long=True,

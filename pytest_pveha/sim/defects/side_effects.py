@@ -469,7 +469,7 @@ def writes_lost_at_a_reset(site: Site) -> None:
     "a watchdog script of the site kills and starts what it cannot reach",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    finds="bad_news",
+    finds="log-container-killed",
     naming=("pve-container@106.service",),
     site="containers",
     long=True,

@@ -26,7 +26,7 @@ def _started_anew(site: Site) -> Callable[[Guest], bool]:
     "the journal of its file system was damaged by the crash, and `errors=remount-ro` took it away from writers",
     caught_by=_TEST,
     verdict="rejected",
-    finds="canaries_write",
+    finds="guest-cannot-write",
     naming=("Read-only",),
     site="canaries",
 )
@@ -40,7 +40,7 @@ def read_only_after_crash(site: Site) -> None:
     "its storage is thin, and the other node's copy of the pool has no space left",
     caught_by=_TEST,
     verdict="rejected",
-    finds="canaries_write",
+    finds="guest-cannot-write",
     naming=("No space left on device",),
     site="canaries",
     long=True,
@@ -55,7 +55,7 @@ def full_guest_disk_after_crash(site: Site) -> None:
     "the storage still keeps the dead node's lock on its disk",
     caught_by=_TEST,
     verdict="rejected",
-    finds="canaries_write",
+    finds="guest-cannot-write",
     site="canaries",
     long=True,
 )

@@ -108,7 +108,7 @@ def kernel_panic_hangs(site: Site) -> None:
     "both share a driver's bug that a storm of fencing traffic brings out",
     caught_by="suites/nodes/test_kernel_crash.py::test_kernel_crash_of_one_node[other-1]",
     verdict="rejected",
-    finds="harm-seen",
+    finds="other-node-lost",
     site="panic restarts",
 )
 def panic_takes_others(site: Site) -> None:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from contextlib import nullcontext
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, cast
@@ -20,6 +21,7 @@ from pytest_pveha.handles.node import Node, Processes
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.observer import View
 from pytest_pveha.record.lease import Lease
+from pytest_pveha.terms.finding import carried_by
 
 ALL = frozenset({"n1", "n2", "n3"})
 NOW = LiveClock().now()
@@ -152,6 +154,14 @@ def a_minute(watching: Sentinel, site: Field, seconds: int = 60) -> None:
         site.clock.sleep(1)
 
 
+@contextmanager
+def finds(*named: str) -> Iterator[None]:
+    """The block raises HarmSeen with these findings, each as code and subject."""
+    with pytest.raises(HarmSeen) as raised:
+        yield
+    assert tuple(f"{one.code} {one.subject}".strip() for one in carried_by(raised.value)) == named
+
+
 def test_what_was_predicted_does_not_stop() -> None:
     """The victim's own loss, with its guests, and a look that was not answered, are no reason to stop."""
     site = Field(guests_told={**RAN, "vm:101": replace(RAN["vm:101"], status="stopped")}, really={"vm:101": "stopped"})
@@ -166,15 +176,15 @@ def test_what_was_predicted_does_not_stop() -> None:
 
 def test_a_second_node_stops() -> None:
     """Another node's loss is named, and ends it; so is the quorum that went with it."""
-    with pytest.raises(HarmSeen, match=r"n3 was lost too, while only n1 was to be: healed"):
+    with finds("other-node-lost n3"):
         sentinel(ONE)(view("n2"))
-    with pytest.raises(HarmSeen, match=r"n3 was lost too, while only n1 was to be, and with it quorum: healed"):
+    with finds("other-node-lost n3", "unplanned-quorum-loss"):
         sentinel(ONE)(view("n2", quorate=False))
 
 
 def test_lost_quorum_stops_unless_it_was_meant() -> None:
     """Quorum's loss ends it, but not a scenario that is about quorum."""
-    with pytest.raises(HarmSeen, match="lost quorum"):
+    with finds("unplanned-quorum-loss"):
         sentinel(ONE)(view("n2", "n3", quorate=False))
     sentinel(Reach(frozenset({"n1"}), quorum=QuorumLoss(intended=True)))(view("n2", "n3", quorate=False))
 
@@ -190,19 +200,19 @@ def test_half_of_the_nodes_may_wait_for_the_quorum_device() -> None:
         watching(view("n2"))
     watching(view("n2", quorate=False))
     site.clock.sleep(31)
-    with pytest.raises(HarmSeen, match="lost quorum"):
+    with finds("unplanned-quorum-loss"):
         watching(view("n2", quorate=False))
 
 
 def test_a_protected_guest_that_falls_stops() -> None:
     """A guest elsewhere that is down by its own node's word ends it, and so does one that is gone."""
     down = {**RAN, "vm:107": replace(RAN["vm:107"], status="stopped")}
-    with pytest.raises(HarmSeen, match="vm:107 ran on n3 and is stopped on n3, while it was not to be touched"):
+    with finds("bystander-down vm:107"):
         sentinel(ONE, site=Field(guests_told=down, really={"vm:107": "stopped"}))(view("n2", "n3"))
     sentinel(ONE, site=Field(guests_told=down))(view("n2", "n3"))  # only the list is late
     stopped = Field(guests_told=down, really={"vm:107": "stopped"}, wanted={"vm:107": "stopped"})
     sentinel(ONE, site=stopped)(view("n2", "n3"))  # somebody asked HA for that
-    with pytest.raises(HarmSeen, match="vm:107 ran on n3 and is gone"):
+    with finds("bystander-down vm:107"):
         sentinel(ONE, site=Field(guests_told={"vm:101": RAN["vm:101"]}))(view("n2", "n3"))
     meant = Reach(frozenset(), guests=GuestLoss(down=frozenset({"vm:107"})))
     sentinel(meant, site=Field(guests_told=down, really={"vm:107": "stopped"}))(view("n1", "n2", "n3"))
@@ -226,7 +236,7 @@ def test_a_guest_without_ha_may_be_stopped_by_its_people(
     down = {**RAN, "vm:107": replace(RAN["vm:107"], status="stopped")}
     for told in (down, {"vm:101": RAN["vm:101"]}):
         site = Field(guests_told=told, really={"vm:107": "stopped"}, wanted=wanted, tasks=tasks)
-        with pytest.raises(HarmSeen, match="vm:107 ran on n3") if harm else nullcontext():
+        with finds("bystander-down vm:107") if harm else nullcontext():
             sentinel(ONE, site=site)(view("n2", "n3"))
 
 
@@ -251,7 +261,7 @@ def test_a_guest_that_the_api_does_not_tell_of_is_looked_for_on_the_nodes(how: s
     site.unread, site.processes = False, {}
     watching(view("n2", "n3"))  # once: it may be on its way
     site.clock.sleep(20)
-    with pytest.raises(HarmSeen, match="vm:107 ran on n3, and no node that is left has its process"):
+    with finds("bystander-down vm:107"):
         watching(view("n2", "n3"))
 
 
@@ -270,7 +280,7 @@ def test_a_guest_missed_once_on_its_way_stops_nothing(how: str) -> None:
 
 def test_a_guest_that_ha_gave_up_stops() -> None:
     """The campaign's guest in state error ends it, unless it was in error before."""
-    with pytest.raises(HarmSeen, match=r"HA gave up vm:101 \(state error\)"):
+    with finds("ha-gave-up vm:101"):
         sentinel(ONE)(view("n2", "n3", services={"vm:101": "error"}))
     sentinel(ONE)(view("n2", "n3", services={"vm:999": "error"}))
     sentinel(ONE, **{"vm:101": "error"})(view("n2", "n3", services={"vm:101": "error"}))
@@ -280,7 +290,7 @@ def test_data_that_stays_away_stops() -> None:
     """Placement groups that peer for some seconds do not end it; those that stay inactive do."""
     site = Field(has_ceph=True, pgs={"active+clean": 120, "undersized+degraded+peered": 8})
     watching = sentinel(ONE, site=site)
-    with pytest.raises(HarmSeen, match=r"8 of 128 placement groups have served no data for 3\d s"):
+    with finds("ceph-stopped-serving"):
         a_minute(watching, site)
     assert 130 * SECOND < site.clock.mono < 160 * SECOND
     peering = Field(has_ceph=True, pgs={"peering": 8})
@@ -319,7 +329,7 @@ def test_what_both_take_is_predicted_and_no_more() -> None:
     inside(watching, TWO, *ALL)
     watching(view("n3"))
     assert watching.lost == {"n1", "n2"}
-    with pytest.raises(HarmSeen, match="n3 was lost too, while only n1, n2 was to be"):
+    with finds("other-node-lost n3"):
         watching(view("n1"))
 
 
@@ -344,7 +354,7 @@ def test_what_was_undone_inside_is_excused_until_it_is_back() -> None:
     watching(view("n3"))
     watching(view("n2", "n3"))
     assert watching.lost == {"n1"}
-    with pytest.raises(HarmSeen, match="n2 was lost too, while only n1 was to be"):
+    with finds("other-node-lost n2"):
         watching(view("n3"))
 
 
@@ -395,7 +405,7 @@ def test_guests_that_the_inner_fault_felled_are_excused_until_they_run() -> None
     watching(view("n2", "n3"))
     site.guests_told = {**RAN, **down}
     site.clock.sleep(20)
-    with pytest.raises(HarmSeen, match="vm:107 ran on n2 and is stopped on n2"):
+    with finds("bystander-down vm:107"):
         watching(view("n2", "n3"))
 
 

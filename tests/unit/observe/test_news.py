@@ -13,7 +13,7 @@ from pytest_pveha.faults.catalogue import FAULTS
 from pytest_pveha.faults.news import FENCED
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import JournalLine, Node
-from pytest_pveha.observe.answer import Answer, cant_tell
+from pytest_pveha.observe.answer import Answer
 from pytest_pveha.observe.news import HEADLINES, Expected, expected, scan, unexpected
 
 LINES = {
@@ -122,7 +122,10 @@ def test_every_kind_of_news_is_known_by_production_s_words(name: str) -> None:
     unit, text = LINES[name]
     said = unexpected("n1", [line(unit, text)] * HEADLINES[name].at_least, [])
     assert len(said) == 1
-    assert said[0].startswith(f"n1: {HEADLINES[name].meaning}: {unit}: {' '.join(text.split())[:80]}")
+    assert (said[0].code, said[0].subject, said[0].level) == (f"log-{name}", "n1", HEADLINES[name].level)
+    assert said[0].details.startswith(f"{unit}: {' '.join(text.split())[:80]}")
+    assert said[0].headline
+    assert said[0].remedy
 
 
 MEMCG = (
@@ -149,8 +152,7 @@ def test_a_limit_of_its_own_is_a_containers_own_affair() -> None:
     assert unexpected("n1", own, []) == []
     for program, group in (("kvm", "/qemu.slice/102.scope"), ("corosync", "/system.slice"), ("ceph-osd", "/x")):
         (said,) = unexpected("n1", kernel(MEMCG, program, group), [])
-        assert said.startswith("n1: the kernel killed a process to have memory: kernel: oom-kill:constraint=")
-        assert said.endswith("(2 such lines)")
+        assert (said.code, said.fields) == ("log-out-of-memory", {"lines": 2})
     vm = line("systemd", "102.scope: A process of this unit has been killed by the OOM killer.")
     assert len(unexpected("n1", [vm], [])) == 1
 
@@ -177,7 +179,7 @@ def test_a_crash_of_a_users_program_is_none(crash: str) -> None:
     rests_on = "kvm", "CPU 2/KVM", "corosync", "pmxcfs", "pve-ha-lrm", "watchdog-mux", "pveproxy worker", "ceph-mon"
     for program in rests_on:
         (said,) = unexpected("n1", kernel([crash], program), [])
-        assert "the cluster or its storage crashed: kernel: " in said
+        assert said.code == "log-program-crashed"
     thread = crash.replace("libc.so.6", "ceph-osd")
     assert len(unexpected("n1", kernel([thread], "tp_osd_tp"), [])) == 1
 
@@ -187,7 +189,7 @@ def test_a_general_protection_fault_of_the_kernel_is_its_failure(oops: str) -> N
     """It names no program, and the kernel counts it."""
     text = f"{oops}general protection fault, probably for non-canonical address 0xdead: 0000 [#1] SMP NOPTI"
     (said,) = unexpected("n1", kernel([text]), [])
-    assert said.startswith("n1: the kernel failed: ")
+    assert said.code == "log-crashed"
 
 
 def test_who_wrote_it_counts() -> None:
@@ -253,12 +255,10 @@ def test_a_fence_is_declared_for_the_victims_alone(kind: str) -> None:
     """Whoever says it: that a victim was fenced is none, that another node was is bad news."""
     declared = made_by(kind, ["n1"], majority=True)
     assert unexpected("n2", fenced("n1"), declared) == []
-    lost, told = sorted(unexpected("n2", fenced("n1", "n3"), declared))
-    assert lost == (
-        "n2: a CRM lost a node's lock that it had taken: pve-ha-crm: lost lock 'ha_agent_n3_lock - can't get cfs lock"
-    )
-    assert told.startswith("n2: a node was fenced, or guests waited for that: pve-ha-crm: node 'n3': state changed")
-    assert "(2 such lines)" in told
+    assert {found.code for found in unexpected("n2", fenced("n1", "n3"), declared)} == {
+        "log-fenced",
+        "log-fence-lock-lost",
+    }
     assert unexpected("n2", fenced("n3"), made_by(kind, ["n1"], majority=False)) == [], "everybody is a victim"
     assert unexpected("n2", fenced("n1", "n3"), [*declared, *made_by(kind, ["n3"], majority=True)]) == []
 
@@ -293,17 +293,17 @@ def test_what_faults_make_is_known(kind: str) -> None:
 
 
 def test_bad_news_is_told_with_its_node() -> None:
-    """One such line on any node is a no, which quotes it, even if another node's journal can't be read."""
-    bad = line("watchdog-mux", "client (PID 9) watchdog is about to expire")
-    for other in ([line("systemd", "Started x.")], "the journal of n1 is lost"):
-        answer = scanned(other, [bad])
-        assert answer.verdict == "no"
-        assert answer.saw == "n2: a watchdog had nearly fired: watchdog-mux: client (PID 9) watchdog is about to expire"
+    """A warning about one node doesn't hide that another node's journal can't be read."""
+    answer = scanned("the journal of n1 is lost", [line("watchdog-mux", "client (PID 9) watchdog is about to expire")])
+    assert [(found.code, found.subject, found.level) for found in answer.findings] == [
+        ("log-watchdog-near-miss", "n2", "warning"),
+        ("log-incomplete", "n1", "unknown"),
+    ]
 
 
 def test_a_journal_that_is_not_whole_is_no_good_news() -> None:
     """One that can't be read can't be told, nor one of which journald dropped lines of a unit with bad news."""
-    assert scanned([], "the journal of n2 is lost") == cant_tell("the journal of n2 is lost")
+    assert scanned([], "the journal of n2 is lost").verdict == "cant_tell"
     dropped = [
         line("systemd-journald", f"Suppressed 9 messages from {unit}") for unit in ("corosync.service", "x.service")
     ]
@@ -322,7 +322,7 @@ def test_a_fault_explains_lines_until_its_recovery() -> None:
         (301.0, "still after the recovery"),
     ):
         said = unexpected("n1", [JournalLine(at, *flap)], [down])
-        assert [harm in each for each in said] == [True] * bool(harm)
+        assert [harm in each.details for each in said] == [True] * bool(harm)
     again = replace(down, since=400.0, until=500.0)
     assert unexpected("n1", [JournalLine(450.0, *flap)], [down, again]) == []
 
@@ -333,7 +333,7 @@ def test_a_fault_explains_a_number_of_lines(text: str) -> None:
     lines = [line("corosync", text.format(number)) for number in range(1000)]
     declared = made_by("power-cut", ["n1"], majority=True)
     (said,) = unexpected("n2", lines, declared)
-    assert "a corosync link went down, more often than the fault explains" in said
+    assert said.code == "log-link-down"
     assert unexpected("n2", lines[:62], declared) == []
 
 

@@ -55,6 +55,14 @@ def observer(one: Guest) -> Observer:
     return cast("Observer", SimpleNamespace(site=SimpleNamespace(cluster=cluster, clock=clock, guests=(one,))))
 
 
+def found(one: Guest, before: Marks) -> list[str]:
+    """The codes of what differs on node n1."""
+    return [finding.code for finding in compare(observer(one), one, "n1", before)]
+
+
+OTHER, CERTIFICATE = ["guest-shows-other-page"], ["guest-has-other-certificate"]
+
+
 def test_bare_tags_are_no_mark() -> None:
     """Every page has them. Scripts and styles identify an application that has no text of its own."""
     assert texts_of("<!DOCTYPE html><html>\n<body><h1>Shoes</h1><br/></body></html>") == {"Shoes"}
@@ -73,20 +81,20 @@ def test_only_what_stays_the_same_is_a_mark() -> None:
 
 
 @pytest.mark.parametrize(
-    ("answer", "verdict"),
+    ("answer", "codes"),
     [
-        (SHOP.format("new"), "yes"),
-        (SHOP.format("new").replace("Shoes", "Boots"), "yes"),  # one of two texts has changed
-        ("<html><title>Welcome to nginx!</title></html>", "no"),
-        (SHOP.format("new").replace("Shoes", "Error establishing a database connection"), "no"),
-        (SHOP.format("Blog: it works"), "yes"),  # no text is missing
-        (Unreachable("refused"), "cant_tell"),
+        (SHOP.format("new"), []),
+        (SHOP.format("new").replace("Shoes", "Boots"), []),  # one of two texts has changed
+        ("<html><title>Welcome to nginx!</title></html>", OTHER),
+        (SHOP.format("new").replace("Shoes", "Error establishing a database connection"), OTHER),
+        (SHOP.format("Blog: it works"), []),  # no text is missing
+        (Unreachable("refused"), ["guest-not-identified"]),
     ],
 )
-def test_a_restarted_guest_is_compared(answer: str | Exception, verdict: str) -> None:
-    """Another page is harm."""
+def test_a_restarted_guest_is_compared(answer: str | Exception, codes: list[str]) -> None:
+    """A page that doesn't respond is not a different one."""
     one = guest(answer)
-    assert compare(observer(one), one, "n1", marks()).verdict == verdict
+    assert found(one, marks()) == codes
 
 
 def listing(*numbers: int) -> Guest:
@@ -101,21 +109,21 @@ def test_news_do_not_add_up() -> None:
     before = read_marks(observer(first), [first])["vm:101"]
     for oldest in (4, 8, 12, 30):
         later = listing(*range(oldest, oldest + 12))
-        assert compare(observer(later), later, "n1", before).verdict == "yes"
+        assert found(later, before) == []
 
 
 def test_a_frame_without_its_content_is_another_page() -> None:
     """The shop came back with an empty database."""
     full, empty = listing(*range(6)), listing()
-    answer = compare(observer(empty), empty, "n1", read_marks(observer(full), [full])["vm:101"])
-    assert answer.saw == f"{URL} shows another page, which has only 6 of its 12 texts"
+    (other,) = compare(observer(empty), empty, "n1", read_marks(observer(full), [full])["vm:101"])
+    assert ([other.code], other.level, other.fields["page"]) == (OTHER, "warning", URL)
 
 
 def test_what_was_not_observed_is_listed() -> None:
     """It changes no verdict."""
     one = guest(Unreachable("refused"))
     before = read_marks(observer(one), [one])["vm:101"]
-    assert compare(observer(one), one, "n1", before).verdict == "yes"
+    assert found(one, before) == []
     assert "its page" in unobserved(one, before)
     assert "its page" not in unobserved(one, marks())
 
@@ -146,28 +154,26 @@ OURS = ("shop.example", "www.shop.example")
 
 
 @pytest.mark.parametrize(
-    ("now", "verdict"),
+    ("now", "codes"),
     [
-        (certificate(*OURS), "yes"),
-        (certificate(*reversed(OURS), issuer="R11"), "yes"),  # renewed: another key, issued by the next intermediate
-        (certificate("blog.example"), "no"),
-        (certificate(*OURS, organisation="", issuer="snakeoil"), "no"),
-        (certificate(*OURS, days_old=91), "no"),
-        (b"", "no"),
-        (b"no certificate", "no"),
+        (certificate(*OURS), []),
+        (certificate(*reversed(OURS), issuer="R11"), []),  # renewed: another key, issued by the next intermediate
+        (certificate("blog.example"), CERTIFICATE),
+        (certificate(*OURS, organisation="", issuer="snakeoil"), CERTIFICATE),
+        (certificate(*OURS, days_old=91), CERTIFICATE),
+        (b"", CERTIFICATE),
+        (b"no certificate", CERTIFICATE),
     ],
     ids=["same", "renewed", "other names", "self-signed", "expired", "none", "unreadable"],
 )
-def test_a_restarted_server_has_its_certificate(now: bytes, verdict: str) -> None:
+def test_a_restarted_server_has_its_certificate(now: bytes, codes: list[str]) -> None:
     """For the same names and from the same organisation. A restored or default server may show the right page."""
     page = SHOP.format("new")
     one = guest(page, certificate=certificate(*OURS))
     before = read_marks(observer(one), [one])["vm:101"]
     assert before.certificates == {URL: "shop.example, www.shop.example, issued by O=Let's Encrypt"}
     again = guest(page, certificate=now)
-    answer = compare(observer(again), again, "n1", before)
-    assert answer.verdict == verdict
-    assert (f"{URL} has another certificate (shop.example, " in answer.saw) == (verdict == "no")
+    assert found(again, before) == codes
 
 
 def test_a_certificate_without_other_names_is_known_by_its_subject() -> None:
@@ -179,12 +185,12 @@ def test_a_certificate_without_other_names_is_known_by_its_subject() -> None:
 def test_a_page_that_had_no_certificate_needs_none() -> None:
     """Whoever adds TLS meanwhile harms nobody."""
     again = guest(SHOP.format("new"), certificate=certificate(*OURS))
-    assert compare(observer(again), again, "n1", marks()).verdict == "yes"
+    assert found(again, marks()) == []
 
 
 def test_a_reason_leaves_out_the_query_of_a_page(monkeypatch: pytest.MonkeyPatch) -> None:
     """It may hold a token, and auditors read the reason."""
     monkeypatch.setattr(Shown, "url", f"{URL}?token=hunter2")
     before, now = marks(), guest("<h1>Hats</h1>")
-    answer = compare(observer(now), now, "pve1", before)
-    assert (answer.verdict, URL in answer.saw, "hunter2" in answer.saw) == ("no", True, False)
+    (other,) = compare(observer(now), now, "pve1", before)
+    assert (URL in other.text, "hunter2" in str(other.to_json())) == (True, False)

@@ -45,8 +45,8 @@ def test_a_new_qemu_is_no_reboot_from_inside(age, faults, told):
 def test_only_requests_that_fail_during_the_test_count(before, age, now, failed):
     """A new QEMU counts from zero. Without an earlier count, failures may be older."""
     counters, _, _ = after_ten_minutes(Counts(100, 50, before), Counts(age, 60, now))
-    told = [f"{failed} requests to its disks have failed on pve1"] if failed else []
-    assert [answer.saw for answer in counters.failed().values()] == told
+    told = [("vm:101", {"count": failed, "node": "pve1"})] if failed else []
+    assert [(found.subject, found.fields) for found in counters.failed()] == told
 
 
 def test_failures_are_remembered_when_their_qemu_ends():
@@ -54,7 +54,7 @@ def test_failures_are_remembered_when_their_qemu_ends():
     counters, _, vms = after_ten_minutes(Counts(100, 50, 0), Counts(300, 60, 7))
     first = counters.failed()
     vms["vm:101"] = Counts(5, 60, 0)
-    assert counters.failed() == first != {}
+    assert counters.failed() == first != []
 
 
 @pytest.mark.parametrize(("before", "now"), [(0, None), (None, 0)])

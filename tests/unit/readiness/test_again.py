@@ -6,24 +6,42 @@ import pytest
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.handles.guest import Nodes
-from pytest_pveha.observe.answer import no, yes
+from pytest_pveha.observe.answer import no, wrong, yes
 from pytest_pveha.readiness import again
 from pytest_pveha.readiness.check import Check
+from pytest_pveha.terms.finding import Code
+from pytest_pveha.terms.levels import Levels
+
+ADVICE, UNSAFE, BROKEN = (Code(level, "{subject}", "", level) for level in ("warning", "unsafe", "fail"))
+
+
+def codes(answer):
+    return [(found.code, found.level) for found in answer.findings]
 
 
 @pytest.fixture
 def site(monkeypatch):
     """Two nodes, a check of the cluster and one of nodes. ``wrong`` has what fails; ``asked`` what was asked."""
-    state = SimpleNamespace(wrong={}, asked=[], waits=[], boots={"boot_id/n1": "a", "boot_id/n2": "a"})
+    state = SimpleNamespace(wrong={}, found=[], asked=[], waits=[], boots={"boot_id/n1": "a", "boot_id/n2": "a"})
 
     def answer(*names):
         state.asked += names
+        if state.found and names == ("cluster",):
+            return wrong(*state.found)
         troubles = [state.wrong[name] for name in names if name in state.wrong]
         return no("; ".join(troubles)) if troubles else yes("")
 
     checks = [
         Check("all", "Cluster", "", lambda _: answer("cluster"), blocks=True, again=60),
-        Check("each", "Nodes", "", None, blocks=True, again=60, ask_nodes=lambda _, nodes: answer(*nodes.names)),
+        Check(
+            "each",
+            "Nodes",
+            "",
+            lambda _: yes(""),
+            blocks=True,
+            again=60,
+            ask_nodes=lambda _, nodes: answer(*nodes.names),
+        ),
         Check("old", "Broken before", "", lambda _: no("always"), again=60),
         Check("date", "Backups", "", lambda _: answer("backups"), blocks=True),
     ]
@@ -32,7 +50,9 @@ def site(monkeypatch):
     monkeypatch.setattr(again, "wait_until", lambda condition, *_, **__: state.waits.append(condition.name))
     nodes = Nodes(SimpleNamespace(name=name) for name in ("n1", "n2"))
     observer = SimpleNamespace(site=SimpleNamespace(clock=LiveClock(), nodes=nodes), last=state.boots.get)
-    state.checks = again.RepeatedChecks(observer)
+    state.begin = lambda **levels: again.RepeatedChecks(observer, Levels(levels))
+    state.checks = state.begin()
+    state.asked.clear()
     return state
 
 
@@ -42,7 +62,7 @@ def test_nodes_are_asked_after_their_boot_and_the_others_at_the_end(site):
     assert site.asked == ["cluster"]
     site.boots["boot_id/n1"], site.wrong["n2"] = "b", "n2 is wrong"
     assert site.checks.after_test().verdict == "yes"
-    assert site.checks.at_the_end(patient=True) == (no("no longer true: Nodes: n2 is wrong"),) * 2
+    assert list(map(codes, site.checks.at_the_end(patient=True))) == [[("each", "fail")]] * 2
     assert site.asked == ["cluster", "cluster", "n1", "n2"]
 
 
@@ -51,16 +71,43 @@ def test_a_failure_counts_against_one_test(site):
     site.wrong["cluster"] = "a link is down"
     assert [site.checks.after_test().verdict for _ in range(2)] == ["no", "yes"]
     everything, news = site.checks.at_the_end(patient=True)
-    assert (everything, news.verdict) == (no("no longer true: Cluster: a link is down"), "yes")
+    assert (everything.verdict, news.verdict) == ("no", "yes")
     assert site.waits == ["Cluster"]
     site.wrong["cluster"] = "two links are down"
-    assert site.checks.after_test() == no("no longer true: Cluster: two links are down")
+    assert codes(site.checks.after_test()) == [("all", "fail")]
 
 
 def test_a_failure_that_returns_counts_again(site):
     """The site was well in between."""
     verdicts = []
-    for wrong in ({"cluster": "a link is down"}, {}, {"cluster": "a link is down"}):
-        site.wrong = wrong
+    for troubles in ({"cluster": "a link is down"}, {}, {"cluster": "a link is down"}):
+        site.wrong = troubles
         verdicts.append(site.checks.after_test().verdict)
     assert verdicts == ["no", "yes", "no"]
+
+
+@pytest.mark.parametrize(("code", "levels"), [(ADVICE, {}), (BROKEN, {"fail": ("warning", "known")})])
+def test_a_warning_is_neither_waited_for_long_nor_a_difference(site, monkeypatch, code, levels):
+    monkeypatch.setattr(again, "WARNS_AFTER", 0.0)
+    checks = site.begin(**levels)
+    site.found = [code("n1")]
+    assert codes(checks.after_test()) == [(code.name, "warning")]
+    assert [answer.verdict for answer in checks.at_the_end(patient=True)] == ["yes", "yes"]
+    assert site.waits == []
+
+
+def test_what_was_found_before_the_first_fault_counts_against_no_test(site):
+    """Its check is still asked. What is unsafe only now, the test has broken."""
+    site.found = [ADVICE("n1"), UNSAFE("vm:101")]
+    checks = site.begin()
+    assert checks.after_test().verdict == "yes"
+    site.found += [UNSAFE("vm:102")]
+    answer = checks.after_test()
+    assert (answer.verdict, [(one.subject, one.level) for one in answer.findings]) == ("no", [("vm:102", "fail")])
+
+
+def test_an_earlier_warning_hides_no_failure_at_the_end(site):
+    site.found = [ADVICE("n1")]
+    site.checks.after_test()
+    site.found += [BROKEN("n1")]
+    assert codes(site.checks.at_the_end(patient=True)[1]) == [("fail", "fail")]

@@ -6,14 +6,12 @@ import pytest
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.handles.guest import Guest, Guests
-from pytest_pveha.observe.answer import cant_tell, no, yes
-from pytest_pveha.observe.state.same_guest import Marks
+from pytest_pveha.observe.state.same_guest import AGENT_OR_PAGE_SILENT, OTHER_NAME, Marks
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.scenario import as_before
 
 HOME = {"vm:101": "n1", "vm:102": "n1"}
 BEFORE = Snapshot("c", True, {}, dict.fromkeys(HOME, "started@n1"), {}, {})
-OTHER = no("it shows another page")
 
 
 @pytest.fixture
@@ -26,9 +24,9 @@ def site(monkeypatch):
         return {guest.sid: Marks() for guest in guests}
 
     def compare(observer, guest, node, marks):
-        return state.answers.get((guest.sid, node), yes(""))
+        return state.answers.get((guest.sid, node), [])
 
-    monkeypatch.setattr(as_before, "RepeatedChecks", lambda observer: None)
+    monkeypatch.setattr(as_before, "RepeatedChecks", lambda observer, levels: None)
     monkeypatch.setattr(as_before, "SameNodes", lambda observer: None)
     monkeypatch.setattr(as_before, "wait_until", lambda *_, **__: None)
     monkeypatch.setattr(as_before.same_guest, "read_marks", read_marks)
@@ -45,20 +43,26 @@ def site(monkeypatch):
 
 def test_a_guest_must_be_the_same_on_the_node_that_took_it_over(site):
     """That it is the same at home again doesn't help in an outage."""
-    site.answers["vm:101", "n2"] = OTHER
-    elsewhere = site.before.elsewhere(site.before.moved(BEFORE))
-    assert site.before.guests(site.scene, elsewhere) == no("vm:101: on n2 it shows another page")
+    other = site.answers["vm:101", "n2"] = [OTHER_NAME("vm:101", node="n2")]
+    answer = site.before.guests(site.scene, site.before.elsewhere(site.before.moved(BEFORE)))
+    assert (answer.verdict, list(answer.findings)) == ("no", other)
 
 
 def test_a_guest_that_is_still_starting_is_not_another_one(site):
     """Its outage is measured."""
-    site.answers["vm:101", "n2"] = cant_tell("it doesn't answer")
-    assert site.before.elsewhere(site.before.moved(BEFORE)) == {}
+    site.answers["vm:101", "n2"] = [AGENT_OR_PAGE_SILENT("vm:101")]
+    assert site.before.elsewhere(site.before.moved(BEFORE)) == []
 
 
-def test_a_guest_that_changes_without_a_restart_leaves_one_test_open(site):
-    """Its owners may have deployed something, so its marks are read anew."""
-    site.answers["vm:102", "n1"] = OTHER
-    answer = site.before.guests(site.scene)
-    assert answer == cant_tell("vm:102: it shows another page; it kept running, so its owners may have done that")
+@pytest.mark.parametrize(("code", "level"), [(OTHER_NAME, "fail"), (AGENT_OR_PAGE_SILENT, "unknown")])
+def test_what_differs_without_a_restart_is_a_warning(site, code, level):
+    """The guest's owners may have deployed something."""
+    site.answers = {(sid, "n1"): [code(sid)] for sid in HOME}
+    findings = site.before.guests(site.scene).findings
+    assert [(one.subject, one.level) for one in findings] == [("vm:101", level), ("vm:102", "warning")]
+
+
+def test_a_change_without_a_restart_is_reported_once(site):
+    site.answers["vm:102", "n1"] = [OTHER_NAME("vm:102")]
+    site.before.guests(site.scene)
     assert site.read[1:] == [["vm:102"]]

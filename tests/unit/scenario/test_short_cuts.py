@@ -14,6 +14,7 @@ from pytest_pveha.faults.fault import Reach
 from pytest_pveha.observe.condition import Condition
 from pytest_pveha.scenario import injection
 from pytest_pveha.scenario.injection import Injection
+from pytest_pveha.terms.finding import carried_by
 
 DATA = "all placement groups are active+clean"
 
@@ -56,8 +57,11 @@ def tried(field: Field, monkeypatch: pytest.MonkeyPatch, *, never: str = "") -> 
 
 def test_data_must_be_whole_again_too(monkeypatch: pytest.MonkeyPatch) -> None:
     """Copies that a cut of seconds has cost are no basis for one of minutes."""
-    with pytest.raises(HarmSeen, match=r"not whole again: 9 active\+undersized; the longer cut was not made"):
+    with pytest.raises(HarmSeen) as raised:
         tried(Field(ceph=True), monkeypatch, never=DATA)
+    assert [(one.code, one.details) for one in carried_by(raised.value)] == [
+        ("trial-cut-did-harm", "9 active+undersized")
+    ]
 
 
 def test_who_has_no_ceph_is_not_asked_for_it(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,0 +1,73 @@
+"""Whether guests that moved or started anew are as fast as before the first fault."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from pytest_pveha.errors import SiteError
+from pytest_pveha.observe.answer import Answer, yes
+from pytest_pveha.observe.audits import Scene, found_or
+from pytest_pveha.observe.unobserved import note_unobserved
+from pytest_pveha.observe.watchers.cluster_tasks import work_under_way
+from pytest_pveha.scenario.objectives import Default
+from pytest_pveha.scenario.watch import Watch
+from pytest_pveha.terms.finding import Finding, define, in_words
+
+WARMS_UP = 300.0
+"""Seconds in which a guest that has moved or booted must be as fast as before."""
+
+GLANCE, CLOSELY = 1.5, 8.0
+"""Seconds for a first timing of such a guest, and for each further one of a guest that seemed slower."""
+
+SLOWER: Final = define(
+    "guest-stays-slower",
+    "{subject} is still slower on {node} than before the fault",
+    "Check the CPU frequency, the NICs' speed and the storage paths of {node}",
+)
+
+
+def as_fast(scene: Scene, watch: Watch, objective: float) -> Answer:
+    """Say whether the inventory's guests whose process began during the test respond and write as fast as before.
+
+    A guest that has just booted or moved may be slow for a while. So it is timed again and again, and counts as slower
+    only if it surely is every time. Guests that can't be timed are listed as not proven.
+    """
+    observer = scene.observer
+    try:
+        places = scene.restarted()
+    except SiteError as error:  # the audit runs_once can't tell then
+        note_unobserved(observer, "speed of the guests that moved or restarted", str(error))
+        return yes("no guest was timed")
+    guests = [guest for guest in observer.site.guests if guest.sid in places]
+    timeable = {guest.sid: places[guest.sid] for guest in guests if guest.probes or guest.canary}
+    until = observer.site.clock.deadline(WARMS_UP)
+    glanced = list(watch.slowdowns(timeable, GLANCE)) if timeable else []
+    timed = {sid for sid, _, _ in glanced}
+    for sid in (guest.sid for guest in guests if guest.sid not in timed):
+        why = "it responded or wrote too seldom" if sid in timeable else "it has neither a `tcp` probe nor a `canary`"
+        note_unobserved(observer, f"speed of {sid} after its move or restart", why)
+    slower = {
+        sid: _unsure(sid, places[sid], "it seemed slower, and couldn't be timed again")
+        for sid, _, times in glanced
+        if max(times.low, times.value or 0) > objective
+    }
+    while slower and not until.expired():
+        observer.tell("guests are as fast as before", in_words(slower.values()))
+        timings = watch.slowdowns({sid: places[sid] for sid in slower}, CLOSELY)
+        for sid, what, times in sorted(timings, key=lambda row: row[2].low):  # the worst counts
+            slower.pop(sid, None)
+            if times.low > objective:
+                saw = f"{what} {times} as long ({times.about}; allowed: {objective:g})"
+                slower[sid] = SLOWER(sid, saw, node=places[sid])
+    findings = list(slower.values())
+    if findings and (work := work_under_way(observer)):
+        findings = [
+            _unsure(sid, places[sid], f"{one.details}; that may be because of {work}") for sid, one in slower.items()
+        ]
+    if isinstance(objective, Default):
+        findings = [finding.at("warning") for finding in findings]
+    return found_or(findings, f"{len(timed)} guests that moved or started anew were timed, and none is slower")
+
+
+def _unsure(sid: str, node: str, why: str) -> Finding:
+    return SLOWER.unknown(f"we can't tell whether {sid} is as fast on {node} as before", sid, why, node=node)
