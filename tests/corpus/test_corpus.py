@@ -45,7 +45,7 @@ def test_the_stored_result_of_a_defect_is_the_promised_one(name: str) -> None:
     rows = (line.rpartition(": ") for line in lines)
     assert {verdict for shown, _, verdict in rows if test in (shown, shown.partition("[")[0])} == {catch.verdict}
     if catch.verdict == "accepted":
-        assert "verdict: accepted" in lines
+        assert lines[0].startswith("verdict: accepted")
         assert ["warning", catch.finds] in (line.split()[:2] for line in lines)
 
 

@@ -156,7 +156,8 @@ def assert_ended_as_it_must(outcome: Outcome, verdict: str) -> None:
     """The run's verdict is the test's, or the gate's own if that was shut: the site was rejected before any test."""
     gate = next((test["verdict"] for test in outcome.verdict["tests"] if test["id"] == "gate"), "accepted")
     overall = "rejected" if gate == "rejected" else verdict
-    assert (outcome.verdict["verdict"], outcome.exit_code) == (overall, EXIT[overall]), outcome.output
+    word = outcome.verdict["verdict"].partition(" (")[0]
+    assert (word, outcome.exit_code) == (overall, EXIT[overall]), outcome.output
 
 
 def assert_said_everywhere(outcome: Outcome, test: dict[str, Any]) -> None:
