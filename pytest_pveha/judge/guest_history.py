@@ -42,9 +42,6 @@ OFTEN: Final = 3
 NEED_DISKS: Final = ("http", "agent")
 """Probes that a program in the guest answers, which may wait for its disk. The others are answered by its kernel."""
 
-REBOOTS: Final = 2
-"""How often a VM may reboot from inside during one test: some updates take two reboots."""
-
 
 @dataclass(frozen=True, slots=True)
 class Interruption:
@@ -249,13 +246,3 @@ def _how_long(test: TestFacts, probe: str, span: Span) -> str:
 
 def _length(span: Span) -> int:
     return span[1] - span[0]
-
-
-def unsteady(test: TestFacts, sid: str) -> str:
-    """Return how a VM failed inside a QEMU that ran on: it was halted, or rebooted more often than people would."""
-    wanted = asked_for(test, sid)
-    halts = [seen for seen in test.told(f"halts/{sid}") if not touches((seen.low, seen.high), wanted)]
-    if halts and not any(fault.hung for fault in test.faults):
-        return f"its QEMU stood still, in state {halts[0].new}"
-    inside = [seen for seen in test.told(f"reboots/{sid}") if not touches((seen.low, seen.high), wanted)]
-    return f"it rebooted {len(inside)} times inside its QEMU" if len(inside) > REBOOTS else ""

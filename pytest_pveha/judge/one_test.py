@@ -13,7 +13,7 @@ from pytest_pveha.judge.phases import Phase, phases
 from pytest_pveha.judge.recorded import NOT_THERE
 from pytest_pveha.judge.records import TestFacts, text
 from pytest_pveha.judge.rules.harm_found_by_audits import harm_found_by_audits
-from pytest_pveha.record.kinds import AuditLine
+from pytest_pveha.record.kinds import AuditLine, ClaimLine
 from pytest_pveha.terms.finding import Finding, define, in_words, some
 from pytest_pveha.terms.levels import Levels
 from pytest_pveha.terms.verdicts import worst
@@ -98,7 +98,7 @@ def judged(test: TestFacts, version: int, levels: Levels) -> TestVerdict:
         return TestVerdict.left_out(test.id, test.title, "not applicable", why)
     audited = [levels.of(recorded.of_audit(row)) for row in test.audits]
     test = replace(test, audits=[_as_counted(row, found) for row, found in zip(test.audits, audited, strict=True)])
-    claims = tuple(_at_level(evaluate(test, claim), version, levels) for claim in test.claims)
+    claims = tuple(_at_level(_evaluated(test, claim), version, levels) for claim in test.claims)
     always_claimed = tuple(_at_level(claim, version, levels) for claim in rules.judged(test, version))
     findings = _each_once(_findings(test, claims, always_claimed, [finding for found in audited for finding in found]))
     if all(claim.verdict == "not proven" for claim in claims) and not any(finding.counts for finding in findings):
@@ -120,6 +120,14 @@ def _as_counted(audit: AuditLine, findings: Sequence[Finding]) -> AuditLine:
     """Return the audit with the answer that measures and rules count: warnings are no harm."""
     verdict = worst(finding.verdict for finding in findings if finding.counts)
     return replace(audit, answer={"accepted": "yes", "rejected": "no"}.get(verdict, "cant_tell"))
+
+
+def _evaluated(test: TestFacts, claim: ClaimLine) -> ClaimVerdict:
+    """Judge the claim. A default is no objective of the site, so a claim against one can only warn."""
+    result = evaluate(test, claim)
+    if not claim.default:
+        return result
+    return replace(result, findings=tuple(finding.at("warning") for finding in result.findings))
 
 
 def _at_level(claim: ClaimVerdict, version: int, levels: Levels) -> ClaimVerdict:

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
-from pytest_pveha.judge import fault_findings, recorded, rules
+from pytest_pveha.judge import fault_findings, recorded
 from pytest_pveha.judge.coverage import Coverage, coverage
 from pytest_pveha.judge.one_test import ABSENT, TestVerdict, judged
 from pytest_pveha.judge.recorded import NOT_THERE
@@ -170,7 +170,6 @@ def judge(lines: Sequence[Line]) -> Verdict:
         *((test.id, _cause(test)) for test in tests if test.verdict == "not proven"),
         *unwatched.items(),
         *_not_there(facts),
-        *(row for test in facts.tests.values() for row in rules.unproven(test)),
         *left_out,
     ]
     return Verdict(

@@ -54,9 +54,11 @@ def played(*defects: str, own: str = "", blocks: dict[str, Any] | None = None, *
 
 
 def test_what_is_wrong_after_the_return_rejects_the_test() -> None:
-    """The failover was good. Each defect is named."""
-    test = played(*AFTER_RETURN).test("other-1")
+    """The failover was good. Each defect is named, and the slowdown fails because the site has an objective for it."""
+    objectives = {"tiers": {"gold": {"rto": "5 min"}, "silver": {"rto": "8 min"}}, "slowdown": 1.5}
+    test = played(*AFTER_RETURN, blocks={"objectives": objectives}).test("other-1")
     assert test["verdict"] == "rejected"
+    assert {finding["level"] for finding in test["findings"]} == {"fail"}
     for name in AFTER_RETURN:
         assert DEFECTS[name].catches[0].found_in(test), name
 
@@ -65,7 +67,7 @@ def test_what_is_wrong_after_the_return_rejects_the_test() -> None:
 def test_a_little_less_memory_and_a_cold_start_are_no_harm() -> None:
     """MemTotal differs between kernels, and a guest that has just moved may be slow for a while."""
     outcome = played(own=HARMLESS)
-    assert outcome.test("other-1")["verdict"] == "accepted", outcome.output
+    assert outcome.test("other-1")["findings"] == [], outcome.output
 
 
 def test_a_move_that_failed_is_no_repair() -> None:

@@ -7,7 +7,7 @@ Method: docs/explanation/method.md, "Rules for every test".
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from importlib import import_module
 from pkgutil import iter_modules
 from typing import Final
@@ -16,7 +16,7 @@ from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.claims import EVERYBODY, ClaimVerdict
 from pytest_pveha.judge.measured import counted
 from pytest_pveha.judge.records import TestFacts
-from pytest_pveha.judge.rules.rule import REGISTERED, Breach, NoSubject, Rule
+from pytest_pveha.judge.rules.rule import REGISTERED, NoSubject, Rule
 from pytest_pveha.judge.scene import begin_of_faults
 from pytest_pveha.terms.finding import Finding
 
@@ -41,32 +41,29 @@ def judged(test: TestFacts, version: int) -> list[ClaimVerdict]:
 
 
 def _judged_by(name: str, test: TestFacts) -> list[ClaimVerdict]:
-    title, code = name.replace("_", " "), RULES[name].code
-    breaches: list[Breach] = []
+    """Return a result for each breach. A warning doesn't hide that the rule can't tell the rest."""
+    code = RULES[name].code
+    results: list[ClaimVerdict] = []
     try:
         for breach in RULES[name].check(test):
-            breaches.append(breach)
+            if isinstance(breach, Finding):
+                results.append(_result(name, breach))
+            else:
+                found = (breach.code or code)(breach.subject, breach.why, count=breach.count)
+                results.append(_result(name, found, breach.count))
     except NoSubject:
         return []
     except Inconclusive as error:
-        if not breaches:
-            unknown = code.unknown(f"we can't rule out {title}", EVERYBODY, str(error))
-            return [ClaimVerdict(name, EVERYBODY, None, "count", "none", 0, "inconclusive", (unknown,))]
-    if not breaches:
-        return [ClaimVerdict(name, EVERYBODY, counted(0, 0), "count", "none", 0, "accepted")]
-    return [
-        ClaimVerdict(
-            measure=name,
-            subject=breach.subject,
-            measured=counted(breach.count, breach.count),
-            unit="count",
-            op="none",
-            objective=0,
-            verdict="rejected",
-            findings=((breach.code or code)(breach.subject, breach.why, count=breach.count),),
+        results.append(
+            _result(name, code.unknown(f"we can't rule out {name.replace('_', ' ')}", EVERYBODY, str(error)))
         )
-        for breach in breaches
-    ]
+    return results or [ClaimVerdict(name, EVERYBODY, counted(0, 0), "count", "none", 0, "accepted")]
+
+
+def _result(name: str, found: Finding, count: int = 1) -> ClaimVerdict:
+    if found.verdict == "rejected":
+        return ClaimVerdict(name, found.subject, counted(count, count), "count", "none", 0, "rejected", (found,))
+    return ClaimVerdict(name, found.subject, None, "count", "none", 0, "inconclusive", (found,))
 
 
 def is_cause(broken: ClaimVerdict) -> bool:
@@ -78,9 +75,3 @@ def without_echoes(broken: Sequence[ClaimVerdict]) -> list[ClaimVerdict]:
     """Return the breaches that a reason should name. A guest's second process also starts and ends, unasked."""
     certain = {(claim.measure, claim.subject) for claim in broken if claim.verdict == "rejected"}
     return [claim for claim in broken if (RULES[claim.measure].echo_of, claim.subject) not in certain]
-
-
-def unproven(test: TestFacts) -> Iterator[tuple[str, Finding]]:
-    """Yield what the rules couldn't decide about the test, each with the reason."""
-    for rule in RULES.values():
-        yield from rule.unproven(test)

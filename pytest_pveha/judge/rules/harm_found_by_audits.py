@@ -16,6 +16,7 @@ def harm_found_by_audits(test: TestFacts) -> Iterator[Breach]:
     answers = [(row.audit, row.answer) for row in test.audits]
     if harm := sorted({name for name, answer in answers if answer == "no"}):
         yield Breach(EVERYBODY, len(harm), ", ".join(harm))
+        return
     if not answers:
         raise Inconclusive("no audit was made, so nobody looked for harm that no claim is about")
     if left_out := set(test.scene.audits) - {name for name, _ in answers}:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from dataclasses import replace
+from typing import Final
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge import guest_history as history
@@ -11,71 +13,107 @@ from pytest_pveha.judge import scene
 from pytest_pveha.judge.guest_history import BY_PEOPLE, touches
 from pytest_pveha.judge.measures.slowness import FEW, judge_answer_slowdown
 from pytest_pveha.judge.measures.writes import judge_write_slowdown, judge_write_stall
-from pytest_pveha.judge.records import TestFacts
-from pytest_pveha.judge.rules.rule import Breach, NoSubject, rule
+from pytest_pveha.judge.outages import timing_probes
+from pytest_pveha.judge.records import SECOND, TestFacts
+from pytest_pveha.judge.rules.rule import NoSubject, rule
+from pytest_pveha.judge.rules.unsteady_vms import unsteady
 from pytest_pveha.record.kinds import NEVER
 from pytest_pveha.terms.finding import Finding, define
 
-REBOOTED = define(
-    "rebooted-from-inside",
-    "{subject} rebooted from inside during {test}, which counts as its owners' doing",
-    "Ask its owners, or read its log",
-    "unknown",
-    verdict="not proven",
+BRIEF: Final = 15 * SECOND
+"""A guest that is down for less than this in all (ns) may have restarted a service, or have been busy."""
+
+RESTARTED: Final = define(
+    "bystander-restarted",
+    "{subject} stopped or was restarted on {node}, although no fault was aimed at it",
+    "Read the guest's tasks and the journal of {node}: look for lack of memory, and for scripts that restart guests",
 )
-
-
-def _unknown_causes(test: TestFacts) -> Iterator[tuple[str, Finding]]:
-    """Yield each reboot from inside a bystander, as something that is not proven. A guest that crashes looks alike."""
-    if scene.begin_of_faults(test) is None or not test.scene.nodes:
-        return
-    for sid in scene.bystanders(test):
-        if history.reboots(test, sid):
-            yield f"why {sid} rebooted", REBOOTED(sid, test=test.id)
+OUTAGE: Final = define(
+    "bystander-outage",
+    "{subject} stopped responding, although no fault was aimed at it",
+    "Find out what the guest needs from the part that failed: a gateway, DNS, DHCP, a database or a storage",
+)
+BRIEF_OUTAGE: Final = define(
+    "bystander-brief-outage",
+    "{subject} didn't respond for a moment, although no fault was aimed at it",
+    "Read the guest's own log for that time. If it recurs in this test, find out what it needs from the failed part",
+    "warning",
+)
+STALLED: Final = define(
+    "bystander-stalled",
+    "the writes of {subject} stalled for at least {seconds:duration} (objective: {objective:duration}), although no "
+    "fault was aimed at it",
+    "Check whether its storage shares a network or a server with the part that failed",
+)
+RESPONDS_SLOWER: Final = define(
+    "bystander-responds-slower",
+    "{subject} responded more slowly, although no fault was aimed at it",
+    "Check the CPU, memory and network load of its node, and whether it waits for a service on the part that failed",
+)
+WRITES_SLOWER: Final = define(
+    "bystander-writes-slower",
+    "{subject} wrote more slowly, although no fault was aimed at it",
+    "Check the load of its storage, and whether that waits for the part that failed",
+)
 
 
 @rule(
-    "{subject} was harmed as a bystander",
-    "Find out what the guest shares with the node or storage that failed: read its tasks and its node's journal",
+    "we can't tell whether a guest that no fault was aimed at was harmed",
+    "Fix what kept us from seeing it, and repeat the test",
     since=3,
+    level="unknown",
     rank=6,
     echo_of="runs_on_two_nodes",
     watchers=("guest_processes", "vm_counters", "new_addresses"),
-    unproven=_unknown_causes,
 )
-def harm_to_bystanders(test: TestFacts) -> Iterator[Breach]:
-    """No guest outside the faults' reach is restarted, silent, slower or stalled, until the test ends.
+def harm_to_bystanders(test: TestFacts) -> Iterator[Finding]:
+    """No guest outside the faults' reach is restarted, stops responding, slows down or stalls until the test ends.
 
-    A guest without a probe is judged by its process alone.
+    A guest without a probe is judged by its process alone. Of a guest that was down only that is reported.
     """
     if not scene.reach_is_known(test):
         raise NoSubject
     hung = {name for fault in test.faults if not fault.trial for name in fault.hung}
     for sid, home in scene.bystanders(test).items():
-        why = _restarted(test, sid)
-        if hung.isdisjoint({sid, home}):
-            why = why or history.unsteady(test, sid) or _silent(test, sid) or _slower(test, sid)
-            why = why or _stalled(test, sid) or _crawls(test, sid)
-        elif sid not in hung:  # a node that is cut off from the others still has its disks
-            why = why or _stalled(test, sid)
-        if why and test.tasks is None:
-            raise Inconclusive(f"{sid}: {why}, and whether a task did that was not asked")
-        if why:
-            yield Breach(sid, 1, f"{why}, though no fault was aimed at it")
+        reached = hung.isdisjoint({sid, home})
+        down = _restarted(test, sid) or ((unsteady(test, sid) or _outage(test, sid)) if reached else None)
+        found = [down]
+        # a node that is cut off from the others still has its disks
+        if not (down and down.counts) and sid not in hung:
+            found += [_stalled(test, sid), *((_slower(test, sid), _crawls(test, sid)) if reached else ())]
+        yield from (one if test.tasks is not None else _unsure(one) for one in found if one)
 
 
-def _restarted(test: TestFacts, sid: str) -> str:
+def _unsure(found: Finding) -> Finding:
+    unsure = found.noting("a task may explain that, but the cluster's tasks weren't read")
+    return replace(unsure, verdict="inconclusive").at(found.level)
+
+
+def _slowdown(test: TestFacts, found: Finding) -> Finding:
+    """Return it as a warning if the inventory sets no objective for slowdowns."""
+    return found.at("warning") if test.scene.slowdown_is_default else found
+
+
+def _restarted(test: TestFacts, sid: str) -> Finding | None:
     wanted = history.asked_for(test, sid)
     ends = [seen for seen in history.ends(test, sid) if not touches((seen.low, seen.high), wanted)]
     own = history.reboots(test, sid) if sid.startswith("ct:") else 0
-    return f"its process ended on {history.node_of(ends[-1])}" if len(ends) > own else ""
+    return RESTARTED(sid, node=history.node_of(ends[-1])) if len(ends) > own else None
 
 
-def _silent(test: TestFacts, sid: str) -> str:
-    for away in history.interruptions(test, sid):
-        if len(away) > history.reboots(test, sid):
-            return f"it did not answer {away[-1].words}{_meanwhile(test, away[-1].span[0])}"
-    return ""
+def _outage(test: TestFacts, sid: str) -> Finding | None:
+    """Return the finding of the worst probe. Each reboot from inside explains one outage."""
+    reboots, brief = history.reboots(test, sid), None
+    for probe, away in zip(timing_probes(test, sid), history.interruptions(test, sid), strict=True):
+        if len(away) <= reboots:
+            continue
+        saw = f"it didn't respond {away[-1].words}{_meanwhile(test, away[-1].span[0])}"
+        spells = [spell for spell in history.silences(test, probe) if touches(spell.surely, [one.span for one in away])]
+        lengths = [NEVER if spell.end[1] >= NEVER else spell.surely[1] - spell.surely[0] for spell in spells]
+        if sum(sorted(lengths, reverse=True)[reboots:]) >= BRIEF or NEVER in lengths:
+            return OUTAGE(sid, saw)
+        brief = brief or BRIEF_OUTAGE(sid, saw)
+    return brief
 
 
 def _meanwhile(test: TestFacts, moment: int) -> str:
@@ -85,7 +123,7 @@ def _meanwhile(test: TestFacts, moment: int) -> str:
     return f" ({saw[-1]})" if len(faults) > 1 and saw and saw[-1] else ""
 
 
-def _slower(test: TestFacts, sid: str) -> str:
+def _slower(test: TestFacts, sid: str) -> Finding | None:
     objective, wanted = test.scene.slowdown, history.asked_for(test, sid)
     healed = max(fault.healed_at or 0 for fault in test.faults)
     for during, span, takes in ((False, (healed, NEVER), "it takes"), (True, (0, healed), "during the fault it took")):
@@ -94,22 +132,23 @@ def _slower(test: TestFacts, sid: str) -> str:
         except Inconclusive:
             continue  # it has no probe, or was asked too seldom
         if objective is not None and times.low > objective and not touches(span, wanted):
-            return f"{takes} {times} as long to answer ({times.about}; allowed slowdown: {objective:g})"
-    return ""
+            saw = f"{takes} {times} as long ({times.about}; allowed slowdown: {objective:g})"
+            return _slowdown(test, RESPONDS_SLOWER(sid, saw, during=during))
+    return None
 
 
-def _stalled(test: TestFacts, sid: str) -> str:
+def _stalled(test: TestFacts, sid: str) -> Finding | None:
     objective = test.scene.canary(sid).stall
     if objective is None or sid in scene.claimed(test, "write_stall") or history.tasks(test, sid, BY_PEOPLE):
-        return ""
+        return None
     try:
         stall = judge_write_stall(test, sid, {}).low
     except Inconclusive:
-        return ""  # the audit canaries_write says why
-    return f"its writes stalled for at least {stall:.0f} s (objective: {objective:g} s)" if stall > objective else ""
+        return None  # the audit canaries_write says why
+    return STALLED(sid, seconds=int(stall), objective=objective) if stall > objective else None
 
 
-def _crawls(test: TestFacts, sid: str) -> str:
+def _crawls(test: TestFacts, sid: str) -> Finding | None:
     """Return how much slower a canary writes since the fault. People's tasks explain that.
 
     So does Ceph's recovery, unless the canary's disks are known to lie elsewhere.
@@ -118,12 +157,13 @@ def _crawls(test: TestFacts, sid: str) -> str:
     has_ceph = test.scene.guest(sid).stall is not None
     on_ceph = has_ceph if (known := test.scene.canary(sid).ceph) is None else known
     if objective is None or on_ceph or any(re.fullmatch(BY_PEOPLE, task.type) for task in test.tasks or ()):
-        return ""
+        return None
     for during, take in ((False, "its writes take"), (True, "during the fault its writes took")):
         try:
             times = judge_write_slowdown(test, sid, {"during": during, "enough": FEW})
         except Inconclusive:
             continue  # it is no canary, or wrote too seldom
         if times.low > objective:
-            return f"{take} {times} as long ({times.about}; allowed slowdown: {objective:g})"
-    return ""
+            saw = f"{take} {times} as long ({times.about}; allowed slowdown: {objective:g})"
+            return _slowdown(test, WRITES_SLOWER(sid, saw, during=during))
+    return None

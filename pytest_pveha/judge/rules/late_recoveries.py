@@ -55,8 +55,8 @@ def late_recoveries(test: TestFacts) -> Iterator[Breach]:
         least = seconds_down(ended - begun)
         most = seconds_up(max(end - start for start, end in (outage.possibly for outage in away)))
         if least > rto and not touches((begun, ended), history.tasks(test, sid, BY_PEOPLE)):
-            yield Breach(sid, 1, f"it did not answer for at least {least:.0f} s, and its RTO is {rto:g} s")
+            yield Breach(sid, 1, f"it didn't respond for at least {least:.0f} s, and its RTO is {rto:g} s")
         elif most > rto:
-            unsure = unsure or f"{sid} did not answer for {least:.0f} s or more, and its RTO is {rto:g} s"
+            unsure = unsure or f"{sid} didn't respond for {least:.0f} s or more, and its RTO is {rto:g} s"
     if unsure:
         raise Inconclusive(unsure)

@@ -11,22 +11,46 @@ from pytest_pveha.judge.guest_history import touches
 from pytest_pveha.judge.intervals import Span
 from pytest_pveha.judge.records import SECOND, FaultRecord, TestFacts
 from pytest_pveha.judge.rules.rule import Breach, rule
+from pytest_pveha.judge.rules.unsteady_vms import unsteady
 from pytest_pveha.record.kinds import NEVER
+from pytest_pveha.terms.finding import Finding, define
 
 WHILE_ALIVE: Final = 20 * SECOND
 """If a process's end is known to within this time (ns), its node outlived it: no node boots as fast."""
 
+RESET_AGAIN: Final = define(
+    "node-reset-again",
+    "{subject} was reset more often than the faults explain",
+    "Read the end of each earlier boot on {subject} (“journalctl -b -1 -e”), and its BMC's event log",
+)
+MOVED_TOO_OFTEN: Final = define(
+    "guest-moved-too-often",
+    "HA moved {subject} back and forth",
+    "Check its HA rules for conflicts, and look for a load balancer that disagrees with HA",
+)
+RESTARTED_AGAIN: Final = define(
+    "guest-restarted-again",
+    "{subject} stopped after its recovery and had to be started again",
+    "Read the journal of its new node for the time when it stopped: look for lack of memory and for storage errors",
+)
+DOWN_AGAIN: Final = define(
+    "guest-down-again",
+    "{subject} stopped responding again after its recovery",
+    "Read the guest's own log for that time, and check that the switches learn its new port",
+)
+
 
 @rule(
-    "{subject} failed again after its recovery",
-    "Read its tasks and its node's journal for the time after the recovery",
+    "we can't tell whether a guest or node failed again after its recovery",
+    "Fix what kept us from seeing it, and repeat the test",
     since=3,
+    level="unknown",
     rank=2,
     cause=True,
     echo_of="runs_on_two_nodes",
     watchers=("guest_processes", "vm_counters", "new_addresses"),
 )
-def relapses(test: TestFacts) -> Iterator[Breach]:
+def relapses(test: TestFacts) -> Iterator[Breach | Finding]:
     """Each fault costs a guest one start or outage at most, and a node one reset. What was asked for does not count.
 
     HA may move a guest away and home again for each fault, and once more for each further node that returns.
@@ -36,25 +60,25 @@ def relapses(test: TestFacts) -> Iterator[Breach]:
     for node in nodes:
         aimed = [fault.before for fault in test.faults if fault.before is not None and node in fault.down] or faults
         if again := _beyond([(seen.low, seen.high) for seen in test.told(f"boots/{node}")], aimed, min(faults)):
-            yield Breach(node, again, "it was reset again")
+            yield Breach(node, again, "", RESET_AGAIN)
     for sid in scene.running(test):
         moved = history.departures(test, sid) - len(history.tasks(test, sid, "hamigrate"))
         if moved > most:
-            yield Breach(sid, moved - most, f"HA moved it {moved} times, and the faults explain {most}")
+            yield Breach(sid, moved - most, f"it moved {moved} times, and the faults explain {most}", MOVED_TOO_OFTEN)
         if moved > most or sid in bystanders:
             continue
         wanted, costly = history.asked_for(test, sid), _costly(test, sid)
         starts = [start for start in history.starts(test, sid) if not touches(start, wanted)]
         if again := _beyond(starts, costly, min(faults)):
-            yield Breach(sid, again, "after its recovery it ended and had to be started again")
+            yield Breach(sid, again, "", RESTARTED_AGAIN)
             continue
-        if trouble := history.unsteady(test, sid):
-            yield Breach(sid, 1, trouble)
+        if trouble := unsteady(test, sid):
+            yield trouble
             continue
         for away in history.interruptions(test, sid):
             if again := _beyond([one.span for one in away], costly, min(faults)):
-                why = "it rebooted inside its QEMU and" if test.told(f"reboots/{sid}") else "it"
-                yield Breach(sid, again, f"after its recovery {why} fell silent once more, {away[-1].words}")
+                why = "it rebooted from inside and" if test.told(f"reboots/{sid}") else "it"
+                yield Breach(sid, again, f"{why} didn't respond {away[-1].words}", DOWN_AGAIN)
                 break
 
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
 from pytest_pveha.judge.records import TestFacts
-from pytest_pveha.terms.finding import Code, Finding, define
+from pytest_pveha.terms.finding import Code, Finding, Level, define
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,10 +25,8 @@ class NoSubject(Exception):
     """The test has nothing that the rule is about."""
 
 
-Check = Callable[[TestFacts], Iterator[Breach]]
-"""Yields what breaks the rule. Raises Inconclusive if the journal can't tell, and NoSubject."""
-
-Unproven = Callable[[TestFacts], Iterable[tuple[str, Finding]]]
+Check = Callable[[TestFacts], Iterator[Breach | Finding]]
+"""Yields what breaks the rule; a finding counts once. Raises Inconclusive if the journal can't tell, and NoSubject."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +41,6 @@ class Rule:
     rank: int
     cause: bool
     echo_of: str
-    unproven: Unproven
 
 
 REGISTERED: Final[list[Rule]] = []
@@ -54,11 +51,11 @@ def rule(
     remedy: str = "Read in the test's time line when it happened, and in the nodes' journals why",
     *,
     since: int,
+    level: Level = "fail",
     watchers: tuple[str, ...] = (),
     rank: int = 100,
     cause: bool = False,
     echo_of: str = "",
-    unproven: Unproven = lambda test: (),
 ) -> Callable[[Check], Check]:
     """Register the function as a rule. Verdicts know the rule by the function's name.
 
@@ -66,19 +63,19 @@ def rule(
         headline: of a breach; see ``Code``. It may name the breach's ``{subject}`` and ``{count}``.
         since: the version of the rules for judging (``record.rules``) in which it appeared. Older runs didn't watch
             for it, so it doesn't judge them.
+        level: that of its own code; ``unknown`` if each breach has another code, so that its own means "can't tell".
         watchers: the functions in ``observe/watchers/`` whose lines it reads. Probes, canaries and the cluster's tasks
             are always watched.
         rank: its place among the rules in a verdict.
         cause: whether a breach causes other findings, so that a reason names it first.
         echo_of: a rule whose breach also breaks this one. A reason then names only that one.
-        unproven: yields what the rule couldn't decide, each with a name. That is listed, and decides nothing.
     """
 
     def register(check: Check) -> Check:
         if any(other.name == check.__name__ for other in REGISTERED):
             raise ValueError(f"two rules have the name {check.__name__}")
-        code = define(check.__name__, headline, remedy)
-        REGISTERED.append(Rule(check.__name__, check, code, since, watchers, rank, cause, echo_of, unproven))
+        code = define(check.__name__, headline, remedy, level)
+        REGISTERED.append(Rule(check.__name__, check, code, since, watchers, rank, cause, echo_of))
         return check
 
     return register

@@ -15,9 +15,21 @@ from pytest_pveha.judge.measured import seconds_down, seconds_up
 from pytest_pveha.judge.measures.writes import judge_double_runs
 from pytest_pveha.judge.records import PROCESSES, SECOND, TestFacts
 from pytest_pveha.judge.rules.rule import Breach, rule
+from pytest_pveha.terms.finding import define
 
 UNREAD: Final = 120 * SECOND
 """Where a living node's guests ran was not seen if its processes were unread for a longer time (ns)."""
+
+BOTH_WROTE: Final = define(
+    "guest-wrote-twice",
+    "two instances of {subject} wrote to its disk at the same time",
+    "Check the guest's file systems, or restore it from a backup; then find out what started the second instance",
+)
+THIRD_NODE: Final = define(
+    "third-node-ran-guest",
+    "a third node ran {subject} during its live migration",
+    "Check the guest's disks for damage, and read that node's task log and journal to see what started it",
+)
 
 
 @rule(
@@ -35,7 +47,7 @@ def runs_on_two_nodes(test: TestFacts) -> Iterator[Breach]:
     """
     for sid in sorted({line.guest for line in test.ledger}):
         if lives := _lives_at_once(test, sid):
-            yield Breach(sid, lives, "it lived twice at the same time, and both wrote")
+            yield Breach(sid, lives, "", BOTH_WROTE)
     begin = min((fault.before for fault in test.faults if fault.before is not None), default=0)  # a trial, too
     seen_until = {node: _read_until(test, node, begin) for node in scene.nodes(test)}
     for sid, guest in sorted(test.scene.guests.items()):
@@ -47,7 +59,9 @@ def runs_on_two_nodes(test: TestFacts) -> Iterator[Breach]:
         if test.tasks is not None:
             yield from _unseen_twins(test, sid, stays, moves)
             for node, parties in history.outsiders(test, sid):
-                yield Breach(sid, 1, f"{node} ran it while it migrated between {' and '.join(sorted(parties))}")
+                yield Breach(
+                    sid, 1, f"{node} ran it while it migrated between {' and '.join(sorted(parties))}", THIRD_NODE
+                )
         for (here, spans), (there, others) in combinations(sorted(stays.items()), 2):
             both = [(max(one[0], other[0]), min(one[1], other[1])) for one in spans for other in others]
             total = sum(end - start for span in both for start, end in _without(span, moves))

@@ -20,7 +20,7 @@ _NEW = "127.0.0.77"
 
 def _silences_the_bystander(meaning: str, how_it_comes_about: str) -> Callable[[Callable[[Site], None]], Defect]:
     return defect(
-        meaning, how_it_comes_about, caught_by=POWER_LOSS, verdict="rejected", finds="harm_to_bystanders", long=True
+        meaning, how_it_comes_about, caught_by=POWER_LOSS, verdict="rejected", finds="bystander-outage", long=True
     )
 
 

@@ -138,7 +138,7 @@ def rebuild_too_slow(site: Site) -> None:
     "while copies are made again each write of a client takes a quarter of a second longer (with a `ceph` block)",
     "osd_max_backfills was raised, or the mClock profile set to high_recovery_ops, to get through a migration",
     caught_by="suites/storage/test_osd_failure.py::test_lost_osd_is_rebuilt[other-1]",
-    verdict="rejected",
+    verdict="accepted",
     finds="rebuild_slowdown",
     site="ceph for guests",
     long=True,

@@ -24,7 +24,7 @@ def _silence(site: Site, guest: Guest, seconds: float) -> None:
     "the task did nothing, because the guest was locked",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="rejected",
-    finds="harm_to_bystanders",
+    finds="bystander-outage",
     long=True,
 )
 def silent_after_a_refused_task(site: Site) -> None:
@@ -43,7 +43,7 @@ def silent_after_a_refused_task(site: Site) -> None:
     "the storage's traffic shares the way of corosync's, and takes long to find another",
     caught_by="suites/quorum/test_pair_cut.py::test_short_cut_between_two_nodes",
     verdict="rejected",
-    finds="harm_to_bystanders",
+    finds="bystander-stalled",
     long=True,
 )
 def short_cut_stalls_writes(site: Site) -> None:
@@ -62,7 +62,7 @@ def short_cut_stalls_writes(site: Site) -> None:
     "that node announces the guest's address once more",
     caught_by="suites/combined/test_during_recovery.py::test_a_second_node_is_lost_meanwhile[other-1]",
     verdict="rejected",
-    finds="relapses",
+    finds="guest-down-again",
     site="five nodes with a stranger",
     long=True,
 )

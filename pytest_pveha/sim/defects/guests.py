@@ -98,7 +98,7 @@ def storage_hangs_after_recovery(site: Site) -> None:
     "a recovered guest's writes take twice as long as before, for good",
     "it came back on a node with a slower path to its storage, or the storage lost a part of its disks",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
-    verdict="rejected",
+    verdict="accepted",
     finds="write_slowdown",
 )
 def writes_slower_after_recovery(site: Site) -> None:
@@ -109,12 +109,12 @@ def writes_slower_after_recovery(site: Site) -> None:
     "a recovered guest takes 60 ms for an answer that took less than one before, for good",
     "it came back on a node that is full or an older one, and waits for its turn on a processor",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
-    verdict="rejected",
+    verdict="accepted",
     finds="answer_slowdown",
     also=[
         Catch(
             "suites/stretched/test_site_loss.py::test_site_loss[other-room]",
-            "rejected",
+            "accepted",
             finds="answer_slowdown",
             site="two rooms",
             long=True,

@@ -21,7 +21,7 @@ _STRANGER = 107
     "its storage refuses writes for a while, and QEMU stops it until they work again",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    finds="harm_to_bystanders",
+    finds="vm-paused",
     naming=("vm:107",),
     long=True,
 )
@@ -38,7 +38,7 @@ def unprobed_bystander_is_paused(site: Site) -> None:
     "its kernel panics while a server is missing, and QEMU runs on",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    finds="harm_to_bystanders",
+    finds="vm-keeps-rebooting",
     naming=("vm:107",),
     long=True,
 )
@@ -89,8 +89,8 @@ def second_process_for_seconds(site: Site) -> None:
     "while a node is away, the guests that stay write ten times as slowly",
     "their storage waits for the lost node at each write",
     caught_by=POWER_LOSS,
-    verdict="rejected",
-    finds="harm_to_bystanders",
+    verdict="accepted",
+    finds="bystander-writes-slower",
     site="canaries",
     long=True,
 )

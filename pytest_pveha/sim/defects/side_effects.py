@@ -94,15 +94,12 @@ def stranger_runs_twice(site: Site) -> None:
     site.on("node_fenced", fenced)
 
 
-AGAIN = r"relapses of {} is \d+, objective none: {}"
-
-
 @defect(
     "a recovered guest's process dies three minutes after its start, and HA starts it again at once",
     "it runs out of memory on its new node, or its disk returns errors under load",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    finds="relapses",
+    finds="guest-restarted-again",
 )
 def recovered_guest_dies_again(site: Site) -> None:
     def started(guest: Guest, node: Node, seconds: float) -> None:
@@ -117,7 +114,7 @@ def recovered_guest_dies_again(site: Site) -> None:
     "its storage isn't ready yet, and a script restarts whatever has stopped",
     caught_by="suites/nodes/test_clean_reboot.py::test_clean_reboot[other-1]",
     verdict="rejected",
-    finds="relapses",
+    finds="guest-restarted-again",
     naming=("vm:107",),
     site="stranger on the first node",
     long=True,
@@ -139,7 +136,7 @@ def dies_after_its_start_at_boot(site: Site) -> None:
     "its address is taken by another machine for a while, or its caches are rebuilt",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    finds="relapses",
+    finds="guest-down-again",
 )
 def recovered_guest_pauses(site: Site) -> None:
     def pause(guest: Guest, node: Node, seconds: float) -> None:
@@ -156,7 +153,7 @@ def recovered_guest_pauses(site: Site) -> None:
     "a switch ignores its announcement, and sends to the old port until that entry expires",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    finds="relapses",
+    finds="guest-down-again",
     long=True,
 )
 def silent_on_the_way_home(site: Site) -> None:
@@ -175,7 +172,7 @@ def silent_on_the_way_home(site: Site) -> None:
     "its connections to a database on the lost node time out",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    finds="relapses",
+    finds="guest-down-again",
     site="web pages",
     long=True,
 )
@@ -194,7 +191,7 @@ def recovered_page_fails_again(site: Site) -> None:
     "two switch ports take turns in claiming its address",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    finds="relapses",
+    finds="guest-down-again",
     long=True,
 )
 def recovered_guest_flaps(site: Site) -> None:
@@ -212,7 +209,7 @@ def recovered_guest_flaps(site: Site) -> None:
     "a load balancer of the site's own disagrees with HA",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    finds="relapses",
+    finds="guest-moved-too-often",
     long=True,
 )
 def recovered_guest_wanders(site: Site) -> None:
@@ -229,7 +226,7 @@ def recovered_guest_wanders(site: Site) -> None:
     "its new node has less memory to spare",
     caught_by="suites/nodes/test_maintenance.py::test_maintenance_on_and_off[other-1]",
     verdict="rejected",
-    finds="relapses",
+    finds="guest-restarted-again",
     site="containers",
     long=True,
 )
@@ -249,7 +246,7 @@ def moved_container_dies(site: Site) -> None:
     "its hardware watchdog was armed by the firmware, or the fault that killed it is still there",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    finds="relapses",
+    finds="node-reset-again",
 )
 def returned_node_resets_again(site: Site) -> None:
     again: set[str] = set()
@@ -260,9 +257,6 @@ def returned_node_resets_again(site: Site) -> None:
             site.after(120.0, partial(site.reset, node, "once more", 30.0), on=node)
 
     site.on("node_joined", joined)
-
-
-HARM = r"harm to bystanders of vm:\d+ is 1, objective none: .*{}"
 
 
 def _bystander(site: Site, nodes: list[Node], *, ha: bool) -> tuple[Guest, Node] | None:
@@ -279,7 +273,7 @@ def _bystander(site: Site, nodes: list[Node], *, ha: bool) -> tuple[Guest, Node]
     "the recovered guests take its memory, and the kernel ends the largest process",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    finds="harm_to_bystanders",
+    finds="bystander-restarted",
 )
 def bystander_is_restarted(site: Site) -> None:
     def lost(nodes: list[Node]) -> None:
@@ -295,7 +289,7 @@ def bystander_is_restarted(site: Site) -> None:
     "a script restarts what it cannot ask through the lost node",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    finds="harm_to_bystanders",
+    finds="bystander-restarted",
 )
 def stranger_is_restarted(site: Site) -> None:
     site.on("members_lost", lambda nodes: _restart_stranger(site, nodes, 12.0))
@@ -317,7 +311,7 @@ def _restart_stranger(site: Site, nodes: list[Node], seconds: float) -> None:
     "a configuration manager applies its settings anew once all nodes answer again",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    finds="harm_to_bystanders",
+    finds="bystander-restarted",
     long=True,
 )
 def stranger_is_restarted_late(site: Site) -> None:
@@ -329,7 +323,7 @@ def stranger_is_restarted_late(site: Site) -> None:
     "a script restarts it whenever a network card comes up",
     caught_by="suites/quorum/test_link_loss.py::test_loss_of_a_link_everywhere[0]",
     verdict="rejected",
-    finds="harm_to_bystanders",
+    finds="bystander-restarted",
     site="two links",
     long=True,
 )
@@ -342,7 +336,7 @@ def stranger_is_restarted_with_a_link(site: Site) -> None:
     "the job has nothing to do with it",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    finds="harm_to_bystanders",
+    finds="bystander-restarted",
     long=True,
 )
 def stranger_is_restarted_after_a_backup(site: Site) -> None:
@@ -359,7 +353,7 @@ def stranger_is_restarted_after_a_backup(site: Site) -> None:
     "a switch forgets its address while the network is arranged anew",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    finds="harm_to_bystanders",
+    finds="bystander-outage",
 )
 def bystander_is_silent(site: Site) -> None:
     def lost(nodes: list[Node]) -> None:
@@ -375,8 +369,8 @@ def bystander_is_silent(site: Site) -> None:
     "once a node was lost, a guest on another one takes 60 ms for an answer that took less than one, for good",
     "the recovered guests take the processors that it shares with them",
     caught_by=POWER_LOSS,
-    verdict="rejected",
-    finds="harm_to_bystanders",
+    verdict="accepted",
+    finds="bystander-responds-slower",
 )
 def bystander_is_slower(site: Site) -> None:
     slow: set[str] = set()
@@ -393,8 +387,8 @@ def bystander_is_slower(site: Site) -> None:
     "while a node is off, guests take 400 ms for an answer",
     "each answer waits for a name server on that node first",
     caught_by=POWER_LOSS,
-    verdict="rejected",
-    finds="harm_to_bystanders",
+    verdict="accepted",
+    finds="bystander-responds-slower",
     long=True,
 )
 def bystanders_are_slow_meanwhile(site: Site) -> None:
@@ -405,8 +399,8 @@ def bystanders_are_slow_meanwhile(site: Site) -> None:
     "once a guest was killed, a guest on another node answers in 400 ms",
     "the dump of the killed guest's memory fills the network that both use",
     caught_by="suites/guests/test_each_guest.py::test_killed[vm:101]",
-    verdict="rejected",
-    finds="harm_to_bystanders",
+    verdict="accepted",
+    finds="bystander-responds-slower",
     naming=("vm:106",),
     long=True,
 )
@@ -437,7 +431,7 @@ def booting_node_starts_its_guest_briefly(site: Site) -> None:
     "migrations and storage share one network",
     caught_by="suites/guests/test_each_guest.py::test_migrated_there_and_back[vm:101]",
     verdict="rejected",
-    finds="harm_to_bystanders",
+    finds="bystander-stalled",
     naming=("vm:103",),
     long=True,
 )
@@ -488,7 +482,7 @@ def container_killed_and_started(site: Site) -> None:
     "a monitoring script starts what it doesn't find where it was",
     caught_by=POWER_LOSS,
     verdict="rejected",
-    finds="runs_on_two_nodes",
+    finds="third-node-ran-guest",
     naming=("pve1",),
     long=True,
 )

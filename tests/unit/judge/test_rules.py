@@ -62,12 +62,16 @@ def test_a_rule_does_not_judge_runs_from_before_it(monkeypatch: pytest.MonkeyPat
         assert ("relapses" in measures, "late_returns" in measures) == (version > SINCE, True)
 
 
+WITHOUT_SUBJECT = {"forgotten_writes", "reboots_from_inside"}
+"""The builder's run has no canary, and no guest reboots in it."""
+
+
 def test_a_good_run_meets_every_rule() -> None:
     """Each rule is among the claims, once, and accepted."""
     test = judged(accepted_run())
     assert test["verdict"] == "accepted", test["reason"]
     verdicts = {claim["measure"]: claim["verdict"] for claim in test["claims"] if claim["measure"] in RULES}
-    assert verdicts == dict.fromkeys(RULES.keys() - {"forgotten_writes"}, "accepted"), "the run has no canary"
+    assert verdicts == dict.fromkeys(RULES.keys() - WITHOUT_SUBJECT, "accepted")
 
 
 def test_older_journals_are_judged_as_before() -> None:
@@ -127,7 +131,10 @@ def test_no_rule_accepts_a_journal_that_does_not_describe_the_site() -> None:
     """Without the site's nodes and guests a rule has nothing to look at, and says so."""
     claims = judged(without(accepted_run(), "scene"))["claims"]
     verdicts = {claim["measure"]: claim["verdict"] for claim in claims if claim["measure"] in RULES}
-    assert verdicts == {**dict.fromkeys(RULES, "inconclusive"), "harm_found_by_audits": "accepted"}
+    assert verdicts == {
+        **dict.fromkeys(RULES.keys() - {"reboots_from_inside"}, "inconclusive"),
+        "harm_found_by_audits": "accepted",
+    }
 
 
 def test_each_fault_accounts_for_one_start() -> None:
@@ -418,7 +425,7 @@ def test_a_bystander_must_not_be_restarted(sid: str, at: int) -> None:
     facts = gather(chained(entries)).tests[TEST]
     facts.faults[0].heal_at, facts.claimed_at = ns(200), ns(500)
     (breach,) = RULES["harm_to_bystanders"].check(facts)
-    assert (breach.subject, breach.why) == (sid, "its process ended on pve2, though no fault was aimed at it")
+    assert (breach.code, breach.subject, breach.fields) == ("bystander-restarted", sid, {"node": "pve2"})
 
 
 @pytest.mark.parametrize("sid", ["ct:107", "ct:103", "vm:107"])
@@ -452,24 +459,49 @@ def test_a_task_explains_only_what_begins_while_it_runs(row: list[str | int], ve
 
 
 @pytest.mark.parametrize(
-    ("outages", "verdict"),
+    ("outages", "found"),
     [
-        ([(200, 203), (230, 233)], "accepted"),
-        ([(at, at + 0.3) for at in range(200, 400, 20)], "accepted"),
-        ([(200, 203), (230, 233), (260, 263)], "rejected"),
-        ([(200, 208), (230, 238)], "rejected"),
+        ([(200, 203), (230, 233)], []),
+        ([(at, at + 0.3) for at in range(200, 400, 20)], []),
+        ([(200, 203), (230, 233), (260, 263)], ["bystander-brief-outage"]),
+        ([(200, 212)], ["bystander-brief-outage"]),
+        ([(200, 208), (230, 238)], ["bystander-outage"]),
     ],
 )
-def test_short_outages_add_up(outages: list[tuple[float, float]], verdict: str) -> None:
-    """Three count, and so do ten seconds in all. Lost packets don't."""
-    assert beside(*probed("tcp", "vm:103", *outages))["verdict"] == verdict
+def test_short_outages_add_up(outages: list[tuple[float, float]], found: list[str]) -> None:
+    """Three are reported, and fifteen seconds in all fail the test. Lost packets don't count."""
+    test = beside(*probed("tcp", "vm:103", *outages))
+    assert (codes(test), test["verdict"] == "rejected") == (found, "bystander-outage" in found)
+
+
+def test_an_outage_without_an_end_is_not_brief() -> None:
+    assert codes(beside(*probed("tcp", "vm:103", (492, 500))[:-1])) == ["bystander-outage"]
+
+
+def test_a_warning_hides_no_harm_to_another_guest() -> None:
+    test = beside(*probed("tcp", "vm:103", (200, 208)), *runs("vm:107", "pve2", -20, 100, 110))
+    assert (test["verdict"], codes(test)) == ("rejected", ["bystander-brief-outage", "bystander-restarted"])
+
+
+def test_earlier_rules_have_no_warnings() -> None:
+    """A brief outage failed the test then, and a reboot from inside didn't."""
+    run = [run_open(rules=4), *changed(accepted_run(), "scene", guests=BESIDE)[1:]]
+    rebooted = seen("reboots/vm:107", None, "rebooted", 100, 130)
+    assert judged([*run[:-3], *probed("tcp", "vm:103", (200, 208)), *run[-3:]])["verdict"] == "rejected"
+    assert codes(judged([*run[:-3], rebooted, *run[-3:]])) == []
+
+
+@pytest.mark.parametrize(("default", "verdict"), [(True, "accepted"), (False, "rejected")])
+def test_a_claim_against_a_default_only_warns(default: bool, verdict: str) -> None:
+    test = judged(changed(accepted_run(), "claim", objective=1.0, default=default))
+    assert (test["verdict"], "recovery_time" in codes(test)) == (verdict, True)
 
 
 @pytest.mark.parametrize(("kind", "on_ceph"), [("http", "accepted"), ("agent", "accepted"), ("icmp", "rejected")])
 def test_every_probe_of_a_bystander_counts(kind: str, on_ceph: str) -> None:
     """On Ceph a program may wait for its disk as long as the objective allows. The guest's kernel doesn't."""
     silent = probed(kind, "vm:103", (10, 35))
-    assert f"it did not answer for at least 25 s ({kind})" in beside(*silent)["reason"]
+    assert subjects(beside(*silent), "bystander-outage") == ["vm:103"]
     run = changed(accepted_run(), "scene", guests=BESIDE | {"vm:103": BESIDE["vm:103"] | {"stall": 30.0}})
     assert judged([*run[:-3], *silent, *run[-3:]])["verdict"] == on_ceph
 
@@ -509,7 +541,7 @@ def test_a_bystander_must_go_on_answering(seconds: int, verdict: str) -> None:
 def test_a_new_address_explains_only_its_own_silence(kind: str, outage: tuple[int, int], verdict: str) -> None:
     """That is the time from the change until the probes ask there, for a bystander as after a recovery."""
     bystander, recovered = (seen(f"address/vm:{vmid}", "192.0.2.7", "192.0.2.8", 300, 320) for vmid in (103, 101))
-    assert beside(*probed(kind, "vm:103", outage), bystander)["verdict"] == verdict
+    assert bool(codes(beside(*probed(kind, "vm:103", outage), bystander))) == (verdict == "rejected")
     if kind != "agent":  # a port of that guest is probed too, so its agent doesn't count
         assert result_of("relapses", *probed(kind, "vm:101", (0, 147), outage), recovered)[0] == verdict
 
@@ -535,9 +567,9 @@ def test_the_half_that_wins_a_split_is_a_bystander() -> None:
     """The plan can only guess which half loses; the reset shows it."""
     reset, silent = seen("boots/pve1", "a", "b", 0, 60), probed("tcp", "vm:103", (200, 220))
     about = {"about": {"of": ["pve1", "pve2"], "down": ["pve1", "pve2"]}}
-    assert "vm:103" not in subjects(beside(reset, *silent, **about), "harm_to_bystanders")
+    assert "vm:103" not in subjects(beside(reset, *silent, **about), "bystander-outage")
     split = beside(reset, *silent, **about, params={"node": "pve1", "halves": True})
-    assert "vm:103" in subjects(split, "harm_to_bystanders")
+    assert "vm:103" in subjects(split, "bystander-outage")
 
 
 def test_guests_of_a_node_that_was_reset_are_no_bystanders() -> None:
@@ -572,7 +604,7 @@ def test_tasks_that_nobody_read_leave_a_restart_open() -> None:
     entries = without(changed(accepted_run(), "scene", guests=BESIDE), "tasks")
     test = judged([*entries[:-3], *runs("vm:103", "pve2", -20, 20, 25), *entries[-3:]])
     assert test["verdict"] == "inconclusive"
-    assert "whether a task did that was not asked" in test["reason"]
+    assert subjects(test, "bystander-restarted") == ["vm:103"]
 
 
 def test_what_the_run_put_right_is_told() -> None:
@@ -608,17 +640,18 @@ def test_a_vm_that_powered_itself_off_was_not_harmed() -> None:
     """Also during the fault, and if HA starts it again. Another VM's power-off explains nothing."""
     ended = runs("vm:103", "pve2", -20, 100, 110)
     assert beside(*ended, tasks=[task("poweroff", "103", 10, 105)])["verdict"] == "accepted"
-    assert "its process ended on pve2" in beside(*ended, tasks=[task("poweroff", "107", 10, 105)])["reason"]
+    assert codes(beside(*ended, tasks=[task("poweroff", "107", 10, 105)])) == ["bystander-restarted"]
 
 
 def test_a_vm_that_fails_inside_its_qemu_is_harmed() -> None:
     """A snapshot may pause it, and an update may take two reboots."""
     there, paused = runs("vm:107", "pve2", -20), seen("halts/vm:107", None, "paused", 100, 130)
-    assert "its QEMU stood still, in state paused" in beside(*there, paused)["reason"]
+    assert codes(beside(*there, paused)) == ["vm-paused"]
     assert beside(*there, paused, tasks=[task("qmsnapshot", "107", 125, 135)])["verdict"] == "accepted"
     reboots = [seen("reboots/vm:107", None, "rebooted", at, at + 30) for at in (100, 200, 300)]
-    assert beside(*there, *reboots[:2])["verdict"] == "accepted"
-    assert "it rebooted 3 times inside its QEMU" in beside(*there, *reboots)["reason"]
+    twice = beside(*there, *reboots[:2])
+    assert (twice["verdict"], subjects(twice, "reboots_from_inside")) == ("accepted", ["vm:107"])
+    assert subjects(beside(*there, *reboots), "vm-keeps-rebooting") == ["vm:107"]
 
 
 def test_a_qemu_that_only_the_journal_tells_of_is_a_second_process() -> None:

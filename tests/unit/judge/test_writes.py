@@ -424,7 +424,7 @@ def test_the_writes_of_a_bystander_must_not_stall(objective: int, claims: list[s
     found.scene = {"nodes": ["pve2"], "guests": {SID: {"was": "running@pve2"}}, "canaries": {SID: {"stall": objective}}}
     found.claims, found.tasks = [{"measure": measure, "subject": SID} for measure in claims], []
     breaches = list(harm_to_bystanders(found))
-    assert [breach.why.startswith("its writes stalled for at least 60 s") for breach in breaches] == [True] * harmed
+    assert [(found.code, found.fields["seconds"]) for found in breaches] == [("bystander-stalled", 59)] * harmed
 
 
 @pytest.mark.parametrize(("took", "tasks", "harmed"), [(80, [], 1), (2, [], 0), (80, [TaskRecord("vzdump", "102")], 0)])
