@@ -374,6 +374,10 @@ VARIANTS: Sequence[Variant] = (
         quick=IN_TURN,
     ),
     Variant("two-links", simulator={"links": 2}),
+    *(
+        Variant(f"a-guest-{name.replace('_', '-')}", simulator={"defects": [f"{ROOT}/tests/variants/{name}.py"]})
+        for name in ("restarts_a_service", "is_busy_for_a_moment")
+    ),
     Variant(
         "rings-that-merge-late",
         {"guests": [{**guest, "probes": [{"agent": True}]} for guest in guests(*THREE)]},
