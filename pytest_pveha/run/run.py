@@ -46,6 +46,7 @@ from pytest_pveha.observe.state.snapshot import (
     take_with_retries,
     with_settings,
 )
+from pytest_pveha.readiness.again import NOT_AS_READY
 from pytest_pveha.readiness.check import CheckResult
 from pytest_pveha.readiness.checks import run_checks
 from pytest_pveha.record.healer import take as take_lease
@@ -311,7 +312,7 @@ class Run:
             self._look_again()
             places = sorted(self.found.guests.items())
             running = {sid: place.partition("@")[2] for sid, place in places if place.startswith("running@")}
-            self._as_before = Baseline(self.observer, running)
+            self._as_before = Baseline(self.observer, running, self.declared.levels)
             self._addresses = Addresses(self.observer, running)
         self._permission.refuse_late(takes)  # the gate may have taken minutes
 
@@ -451,7 +452,7 @@ class Run:
             rows["surroundings"] += configured.unexplained
             rows["surroundings"] += self._addresses.changes if self._addresses else []
             rows["differences"] += [ready.saw] * (ready.verdict == "no")
-            judged = {"ready": {"answer": news.verdict, "saw": news.saw}} if in_order else {}
+            judged = {"ready": news.to_json(NOT_AS_READY, "")} if in_order else {}
             journal.write("snapshot", {"as": "left", "site": left.to_json(), **rows, **judged})
         times: dict[str, Any] = {"waited": self.observer.waited, "watched": self.observer.watched}
         try:

@@ -29,10 +29,10 @@ BOOTS = 600.0
 class Baseline:
     """The readiness checks that passed, the sizes of the nodes, and the marks of the guests."""
 
-    def __init__(self, observer: Observer, running: Iterable[str] = (), levels: Levels | None = None) -> None:
+    def __init__(self, observer: Observer, running: Iterable[str], levels: Levels) -> None:
         """Ask the site. ``running`` are all guests that run; of VMs outside the inventory only the agent is asked."""
         self._observer = observer
-        self.checks = RepeatedChecks(observer, levels or Levels())
+        self.checks = RepeatedChecks(observer, levels)
         self.nodes = SameNodes(observer)
         named = observer.site.guests
         others = [sid for sid in running if sid.startswith("vm:") and sid not in named.sids]

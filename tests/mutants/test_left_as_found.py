@@ -84,9 +84,7 @@ def test_what_a_fault_leaves_behind_is_named() -> None:
     test = outcome.test("other-1")
     assert test["verdict"] == "rejected", outcome.output
     answers = {line.data["audit"]: line.data for line in outcome.journal if line.kind == "audit"}
-    assert re.fullmatch(
-        r"no longer true: Each node can write to its own disk: pve\d has 4 MiB left", answers["ready"]["saw"]
-    )
+    assert [found["code"] for found in answers["ready"]["findings"]] == ["node-disk-full"]
     told = answers["configuration"]["saw"]
     for words in (
         "/etc/corosync/corosync.conf: the cluster's → not the cluster's",
@@ -121,10 +119,15 @@ def test_what_no_test_asked_is_found_when_the_run_ends() -> None:
     outcome, page = played(defects=["hardware-clock-jumps-on-a-bystander"])
     verdicts = {test["id"]: test for test in outcome.verdict["tests"]}
     assert outcome.test("other-1")["verdict"] == "accepted", outcome.output
-    assert (outcome.verdict["verdict"], verdicts["end"]["verdict"], outcome.exit_code) == ("rejected", "rejected", 1)
-    assert "pve3: its hardware clock is 3600 s slow" in verdicts["end"]["reason"]
-    assert "pve3: its hardware clock is" in outcome.output
-    assert "pve3: its hardware clock is" in page
+    assert (verdicts["end"]["verdict"], outcome.exit_code, outcome.verdict["left"]["differences"]) == (
+        "accepted",
+        0,
+        [],
+    )
+    (warning,) = verdicts["end"]["findings"]
+    assert (warning["code"], warning["level"], warning["subject"]) == ("hardware-clock", "warning", "pve3")
+    assert warning["details"] in outcome.output
+    assert warning["details"] in page
 
 
 @pytest.mark.proof

@@ -142,7 +142,7 @@ def fence_tool_missing(site: Site) -> None:
     "two power cords were exchanged, or the PDU's labels were",
     caught_by="suites/nodes/test_physical_power_cut.py::test_physical_power_cut[other-1]",
     verdict="rejected",
-    finds="harm-seen",
+    finds="other-node-lost",
     site="pdus",
 )
 def pdu_switches_wrong_outlet(site: Site) -> None:

@@ -133,7 +133,7 @@ def answers_slower_after_recovery(site: Site) -> None:
     finds="not-met",
     site="web pages",
     long=True,
-    left=r"no longer true: Every HA guest that should run answers: http:vm:\d+:1: HTTP 503(; http:vm:\d+:1: HTTP 503)*",
+    left="no longer true: .*HTTP 503.*",
 )
 def error_page_after_recovery(site: Site) -> None:
     site.replace("http_status", lambda status, guest: HTTPStatus.SERVICE_UNAVAILABLE if guest.came_back else status)

@@ -137,7 +137,7 @@ def restarts_switched_off(site: Site) -> None:
     "cloud-init writes /etc/hosts anew late in each boot",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    finds="ready",
+    finds="own-names",
     naming=("127.0.1.1",),
     left="no longer true: Each node resolves its own name .*",
     long=True,
@@ -152,9 +152,8 @@ def loopback_name_after_boot(site: Site) -> None:
     "a node returns with a hardware clock that is an hour slow",
     "its battery is empty, which shows only when the node has been without power",
     caught_by=_POWER_LOSS,
-    verdict="rejected",
-    finds="ready",
-    left="no longer true: Each node's hardware clock is right.*",
+    verdict="accepted",
+    finds="hardware-clock",
     long=True,
 )
 def hardware_clock_lost_with_the_power(site: Site) -> None:
@@ -166,8 +165,8 @@ def hardware_clock_lost_with_the_power(site: Site) -> None:
     "it shares its port with the node, whose driver takes that port for itself",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    finds="ready",
-    left="no longer true: Each node's BMC answers.*",
+    finds="bmcs",
+    left="no longer true: .*BMC.*",
     long=True,
 )
 def bmc_hangs_after_a_boot(site: Site) -> None:
@@ -196,7 +195,7 @@ def clock_ahead_after_boot(site: Site) -> None:
     "somebody set the MTU by hand, and never wrote it into /etc/network/interfaces",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    finds="ready",
+    finds="migration",
     left="no longer true: Each node can migrate guests to each other node.*",
     long=True,
 )
@@ -208,9 +207,8 @@ def small_mtu_after_boot(site: Site) -> None:
     "a node returns with an older Proxmox VE",
     "it boots from the other half of a mirror that has been out of date for months",
     caught_by=_POWER_LOSS,
-    verdict="rejected",
-    finds="ready",
-    left="no longer true: Every node runs the same Proxmox VE and kernel.*",
+    verdict="accepted",
+    finds="versions",
     long=True,
 )
 def older_version_after_boot(site: Site) -> None:
@@ -250,7 +248,7 @@ def replication_fails_after_return(site: Site) -> None:
     "once a node was lost, the hardware clock of the last node is an hour slow",
     "a script sets it from a time server that was on the lost node",
     caught_by=_TEST,
-    verdict="rejected",
+    verdict="accepted",
 )
 def hardware_clock_jumps_on_a_bystander(site: Site) -> None:
     lost: list[Node] = []

@@ -43,7 +43,7 @@ def node_left_behind(site: Site) -> None:
     "somebody changed how the unit is killed, and systemd takes its whole control group",
     caught_by="suites/upgrade/test_rolling.py::test_rolling_restart_of_ha",
     verdict="rejected",
-    finds="harm-seen",
+    finds="bystander-down",
 )
 def restart_kills_guests(site: Site) -> None:
     def kill(node: Node, unit: str) -> None:
@@ -58,8 +58,8 @@ def restart_kills_guests(site: Site) -> None:
     "when a node's LRM is restarted, its new process feeds the watchdog a moment before it would have fired",
     "the disk is so slow that the daemon takes most of a minute to start",
     caught_by="suites/upgrade/test_rolling.py::test_rolling_restart_of_ha",
-    verdict="rejected",
-    finds="bad_news",
+    verdict="accepted",
+    finds="log-watchdog-near-miss",
     naming=("pve1", "watchdog-mux"),
 )
 def watchdog_nearly_fires(site: Site) -> None:

@@ -74,7 +74,7 @@ def writable_without_quorum(site: Site) -> None:
     "its corosync hangs on the switch of those cut off, or a broadcast storm drowns it",
     caught_by="suites/quorum/test_partition.py::test_minority_stops_before_majority_starts[others-2]",
     verdict="rejected",
-    finds="harm-seen",
+    finds="other-node-lost",
     site="five nodes with a stranger",
     long=True,
 )
@@ -175,7 +175,7 @@ def room_cut_starts_both(site: Site) -> None:
     "both links are VLANs of one cable or one switch",
     caught_by="suites/quorum/test_link_loss.py::test_loss_of_a_link_everywhere[0]",
     verdict="rejected",
-    finds="harm-seen",
+    finds="other-node-lost",
     site="two links",
     long=True,
 )
@@ -280,13 +280,13 @@ def reset_before_its_time(site: Site) -> None:
     "a script of the site's own that 'fences' faster than the watchdog",
     caught_by="suites/quorum/test_quorum_loss.py::test_short_loss_of_quorum_resets_nobody",
     verdict="rejected",
-    finds="boot_ids",
+    finds="other-node-reset",
     long=True,
     also=[
         Catch(
             "suites/quorum/test_pair_cut.py::test_short_cut_between_two_nodes",
             "rejected",
-            finds="boot_ids",
+            finds="other-node-reset",
             long=True,
         )
     ],
@@ -344,7 +344,7 @@ def pair_apart_after_return(site: Site) -> None:
     "its gateway is a guest of the other half, and the standby takes over late",
     caught_by="suites/quorum/test_partition.py::test_even_split_has_one_winner",
     verdict="rejected",
-    finds="harm_to_bystanders",
+    finds="bystander-outage",
     site="quorum device",
     long=True,
 )

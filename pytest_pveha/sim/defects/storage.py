@@ -320,7 +320,7 @@ def guests_give_up_on_stall(site: Site) -> None:
     "a script that watches the guests and 'helps'",
     caught_by="suites/storage/test_shared_storage.py::test_guests_outlast_a_silent_server[vault]",
     verdict="rejected",
-    finds="harm-seen",
+    finds="bystander-down",
     site="nfs",
 )
 def ha_thrashes_in_stall(site: Site) -> None:

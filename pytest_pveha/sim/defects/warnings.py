@@ -104,7 +104,7 @@ def unknown_errors(site: Site) -> None:
     "its disk's cache lost writes with the power",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    finds="bad_news",
+    finds="log-file-system-damaged",
     naming=("EXT4-fs",),
     long=True,
 )

@@ -9,6 +9,7 @@ from pytest_pveha.handles.guest import Guest, Guests
 from pytest_pveha.observe.state.same_guest import AGENT_OR_PAGE_SILENT, OTHER_NAME, Marks
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.scenario import as_before
+from pytest_pveha.terms.levels import Levels
 
 HOME = {"vm:101": "n1", "vm:102": "n1"}
 BEFORE = Snapshot("c", True, {}, dict.fromkeys(HOME, "started@n1"), {}, {})
@@ -36,7 +37,7 @@ def site(monkeypatch):
     observer = SimpleNamespace(
         site=SimpleNamespace(clock=LiveClock(), guests=guests), last=seen.get, write=lambda kind, data: None
     )
-    state.before = as_before.Baseline(observer)
+    state.before = as_before.Baseline(observer, (), Levels())
     state.scene = SimpleNamespace(running=lambda: HOME, restarted=lambda: {"vm:101": "n1"})
     return state
 
