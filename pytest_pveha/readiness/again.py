@@ -46,8 +46,8 @@ class RepeatedChecks:
         self._observer = observer
         self._levels = levels
         self._checks: list[Check] = []
-        self._known: set[tuple[str, str]] = set()
-        """Code and subject of those findings."""
+        self._known: set[tuple[str, str, str]] = set()
+        """Code, subject and level of those findings."""
         site = observer.site
         checks = [check for part, there in PARTS.items() if there(site) for check in REGISTERED[part].values()]
         for check in (check for check in checks if check.again):
@@ -55,7 +55,9 @@ class RepeatedChecks:
             if check.blocks or all(one.level in _TOLERATED for one in found):
                 self._checks.append(check)
                 found += levels.of(_found(check, ask(check.ask_last, observer))) if check.ask_last else []
-                self._known |= {(one.code, one.subject) for one in found if one.level in _TOLERATED}
+                # a failure about one guest or node refuses only its own faults, so tests begin with it too
+                tolerated = (one for one in found if one.level in _TOLERATED or one.subject)
+                self._known |= {(one.code, one.subject, one.level) for one in tolerated}
         self._boots = self._boot_ids()
         self._failed: dict[Check, list[Finding]] = {}
         self._asked: tuple[int, Nodes] | None = None
@@ -133,11 +135,7 @@ class RepeatedChecks:
 
         A site that a test has made unsafe came back broken.
         """
-        new = [
-            one
-            for one in self._levels.of(found)
-            if one.level not in _TOLERATED or (one.code, one.subject) not in self._known
-        ]
+        new = [one for one in self._levels.of(found) if (one.code, one.subject, one.level) not in self._known]
         return self._levels.of(
             replace(one, level="fail", verdict="rejected") if one.level == "unsafe" else one for one in new
         )

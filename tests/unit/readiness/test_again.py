@@ -106,6 +106,14 @@ def test_what_was_found_before_the_first_fault_counts_against_no_test(site):
     assert (answer.verdict, [(one.subject, one.level) for one in answer.findings]) == ("no", [("vm:102", "fail")])
 
 
+def test_a_failure_that_the_gate_found_on_one_guest_counts_against_no_test(site):
+    site.found = [BROKEN("vm:101")]
+    checks = site.begin()
+    assert checks.after_test().verdict == "yes"
+    site.found.append(BROKEN("vm:102"))
+    assert [found.subject for found in checks.after_test().findings] == ["vm:102"]
+
+
 def test_an_earlier_warning_hides_no_failure_at_the_end(site):
     site.found = [ADVICE("n1")]
     site.checks.after_test()
