@@ -23,6 +23,7 @@ from pytest_pveha.judge.measures import writes
 from pytest_pveha.judge.records import FaultRecord, TestFacts
 from pytest_pveha.observe.watchers import canary_writes
 from pytest_pveha.observe.watchers.canary_writes import CanaryWrites
+from pytest_pveha.record.kinds import LedgerLine
 
 CLOCK = LiveClock()
 RUN = "0a1b2c3d"
@@ -212,7 +213,7 @@ class Bench:
         fault = FaultRecord("f-1", "F", {}, "t", before=before, after=before)
         fault.effect, fault.effect_high = "yes", before + SECOND // 10
         facts.faults.append(fault)
-        facts.ledger = self.lines
+        facts.ledger = [LedgerLine.from_json(line) for line in self.lines]
         return facts
 
 

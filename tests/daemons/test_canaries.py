@@ -22,6 +22,7 @@ from pytest_pveha.judge.measures import writes
 from pytest_pveha.judge.records import FaultRecord, TestFacts
 from pytest_pveha.observe.watchers import canary_writes
 from pytest_pveha.observe.watchers.canary_writes import CanaryWrites
+from pytest_pveha.record.kinds import LedgerLine
 
 REAL = [pytest.mark.daemons, needs("qemu-system-x86_64", "busybox", "cpio", "mke2fs", "apt-get")]
 
@@ -46,6 +47,7 @@ class Site:
     def __init__(self, folder: Path, boots: Path, drive: str) -> None:
         self._folder, self._boots, self._drive = folder, boots, drive
         self.lines: list[dict[str, Any]] = []
+        self.facts = TestFacts("t")
         self.machines: list[Machine] = []
         self.on()
         site = SimpleNamespace(
@@ -55,13 +57,14 @@ class Site:
             guests=SimpleNamespace(sids=(SID,)),
             cluster=SimpleNamespace(guests=lambda deadline: {SID: SimpleNamespace(node="pve1")}),
         )
-        observer: Any = SimpleNamespace(
-            site=site, write=lambda kind, data: self.lines.append(data), waiting=nullcontext
-        )
+        observer: Any = SimpleNamespace(site=site, write=self._write, waiting=nullcontext)
         self.ledger = CanaryWrites(observer, "0a1b2c3d")
         self.ledger.closely()
         self.ledger.start([Guest(SID, "gold", None, (), canary=True, canary_folder=FOLDER)])
-        self.facts = TestFacts("t", ledger=self.lines)
+
+    def _write(self, kind: str, data: dict[str, Any]) -> None:
+        self.lines.append(data)
+        self.facts.ledger.append(LedgerLine.from_json(data))
 
     def on(self) -> None:
         """It runs, from its disk."""

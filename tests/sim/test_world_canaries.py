@@ -20,6 +20,7 @@ from pytest_pveha.handles.guest import Guest as Canary
 from pytest_pveha.judge.measures import writes
 from pytest_pveha.judge.records import FaultRecord, TestFacts
 from pytest_pveha.observe.watchers.canary_writes import Pace, Reader
+from pytest_pveha.record.kinds import LedgerLine
 from pytest_pveha.sim.servers.api_routes import ApiError, Call, find
 from pytest_pveha.sim.servers.facts import Facts
 from pytest_pveha.sim.world.canaries import MARK
@@ -291,7 +292,7 @@ class Read:
         """What the judge sees of it, with a fault at that moment."""
         fault = FaultRecord("f-1", "F", {}, "t", before=broken, after=broken, effect="yes", effect_low=broken)
         fault.effect_high = fault.healed_at = broken
-        return TestFacts("t", faults=[fault], ledger=self.lines)
+        return TestFacts("t", faults=[fault], ledger=[LedgerLine.from_json(line) for line in self.lines])
 
 
 def test_two_that_write_at_once_are_two_lives() -> None:

@@ -28,10 +28,11 @@ from journal_builder import (
 
 from pytest_pveha.judge.measures import durations
 from pytest_pveha.judge.measures.durations import judge_downtime
-from pytest_pveha.judge.records import SECOND, TaskRecord, Took, gather
+from pytest_pveha.judge.records import SECOND, gather
 from pytest_pveha.judge.rules import RULES, SINCE, WATCHERS
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.observe.watchers.registry import named
+from pytest_pveha.record.kinds import SceneGuest, SceneLine, TaskRecord, Took
 from pytest_pveha.record.latency import step
 from pytest_pveha.report.terminal import summary_lines
 
@@ -514,7 +515,7 @@ def test_a_bystander_must_stay_fast_during_the_fault(milliseconds: int, breaches
     facts = gather(chained(entries)).tests[TEST]
     facts.faults[0].healed_at, facts.claimed_at = ns(200), ns(500)
     for since, until, took in ((-30, -2, 10), (-2, 200, milliseconds), (200, 500, 10)):
-        facts.took.append(Took("tcp:vm:103:9", ns(since), ns(until), {step(took * 1_000_000): answers}))
+        facts.took.append(Took("tcp:vm:103:9", "vm:103", ns(since), ns(until), [(step(took * 1_000_000), answers)]))
     assert [breach.subject for breach in RULES["harm_to_bystanders"].check(facts)] == breaches
 
 
@@ -674,7 +675,7 @@ def test_a_container_that_a_colleague_moves_must_return_within_its_rto(seconds: 
     facts = SimpleNamespace(
         faults=[],
         tasks=[TaskRecord("hamigrate", "104", "pve2", 95 * SECOND, 105 * SECOND)],
-        scene={"guests": {"ct:104": {"rto": 300}}},
+        scene=SceneLine(guests={"ct:104": SceneGuest(rto=300)}),
         told=lambda what: [],
     )
     begin, end = 110 * SECOND, (110 + seconds) * SECOND

@@ -14,13 +14,13 @@ from pytest_pveha.errors import Inconclusive
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.judge import data_loss, lost_writes, rebuild_slowdown, write_stall
 from pytest_pveha.judge.measures import writes as measures
-from pytest_pveha.judge.records import FaultRecord, Seen, TaskRecord, TestFacts
+from pytest_pveha.judge.records import FaultRecord, TestFacts
 from pytest_pveha.judge.registry import MEASURES
 from pytest_pveha.judge.rules.forgotten_writes import forgotten_writes
 from pytest_pveha.judge.rules.harm_to_bystanders import harm_to_bystanders
 from pytest_pveha.judge.rules.runs_on_two_nodes import _lives_at_once
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.record.kinds import FIELDS
+from pytest_pveha.record.kinds import KINDS, ClaimLine, LedgerLine, SceneLine, Seen, TaskRecord
 
 SID = "vm:101"
 OLD, NEW = "old", "new"
@@ -87,7 +87,7 @@ def facts(*lines: dict[str, Any], healed: float = 300) -> TestFacts:
     )
     fault.effect_low, fault.effect_high, fault.healed_at = ns(-0.1), ns(0.5), ns(healed)
     found.faults.append(fault)
-    found.ledger = list(lines)
+    found.ledger = [LedgerLine.from_json(line) for line in lines]
     return found
 
 
@@ -350,7 +350,7 @@ def test_where_nothing_is_to_be_copied_nothing_is_promised() -> None:
 
 def test_a_copys_loss_is_up_to_its_last_write() -> None:
     """A restored copy has lost what came after the last write that is in it."""
-    copy = check(600, event="copy", copy="vm:9101", lost=5, kept_ack=uptime(OLD, -20), since=ns(0))
+    copy = check(0, event="copy", copy="vm:9101", lost=5, kept_ack=uptime(OLD, -20))
     loss = measures.judge_data_loss(facts(*HEALTHY, copy), SID, {"copy": "vm:9101"})
     assert loss.high is not None
     assert 19 < loss.low <= 20 <= loss.high < 21
@@ -375,7 +375,7 @@ def test_a_site_without_canaries_claims_nothing_of_writes() -> None:
 
 def test_a_ledgers_line_says_what_the_table_asks() -> None:
     """The fields that every line must carry are in each of the lines here."""
-    assert all(FIELDS["ledger"] <= set(line) for line in HEALTHY)
+    assert all(KINDS["ledger"].required() <= set(line) for line in HEALTHY)
     assert FAULT_AT > 0
 
 
@@ -411,8 +411,10 @@ def test_no_test_may_lose_writes(lost: int, rpo: int, down: str, claims: list[st
     """After its node's loss, a replica may lack the writes of its RPO. A test that claims a loss judges it itself."""
     found = facts(HEALTHY[0], check(170, lost=lost, kept_ack=uptime(OLD, -20)))
     found.faults[0].down = (down,)
-    found.scene = {"nodes": ["pve1"], "guests": {SID: {"was": "running@pve1"}}, "canaries": {SID: {"rpo": rpo}}}
-    found.claims = [{"measure": measure, "subject": SID} for measure in claims]
+    found.scene = SceneLine.from_json(
+        {"nodes": ["pve1"], "guests": {SID: {"was": "running@pve1"}}, "canaries": {SID: {"rpo": rpo}}}
+    )
+    found.claims = [ClaimLine(measure, SID) for measure in claims]
     assert [breach.count for breach in forgotten_writes(found)] == breaches
 
 
@@ -421,8 +423,10 @@ def test_the_writes_of_a_bystander_must_not_stall(objective: int, claims: list[s
     """Not for longer than its objective, unless the test claims a time of its own."""
     long = [uptime(NEW, 200), uptime(NEW, 260)]
     found = facts(HEALTHY[0], check(170), read(NEW, 180, 290, long=[long], gaps=[[20, 100], [6000, 1]]))
-    found.scene = {"nodes": ["pve2"], "guests": {SID: {"was": "running@pve2"}}, "canaries": {SID: {"stall": objective}}}
-    found.claims, found.tasks = [{"measure": measure, "subject": SID} for measure in claims], []
+    found.scene = SceneLine.from_json(
+        {"nodes": ["pve2"], "guests": {SID: {"was": "running@pve2"}}, "canaries": {SID: {"stall": objective}}}
+    )
+    found.claims, found.tasks = [ClaimLine(measure, SID) for measure in claims], []
     breaches = list(harm_to_bystanders(found))
     assert [(found.code, found.fields["seconds"]) for found in breaches] == [("bystander-stalled", 59)] * harmed
 
@@ -431,7 +435,7 @@ def test_the_writes_of_a_bystander_must_not_stall(objective: int, claims: list[s
 def test_the_writes_of_a_bystander_must_not_crawl(took: int, tasks: list[TaskRecord], harmed: int) -> None:
     """The objective holds for it, too; but a backup of any guest loads the storage."""
     found = facts(HEALTHY[0], read(OLD, 310, 340, took=[[took, 151]]), check(341))
-    found.scene = {"nodes": ["pve2"], "guests": {SID: {"was": "running@pve2"}}, "slowdown": 1.5}
+    found.scene = SceneLine.from_json({"nodes": ["pve2"], "guests": {SID: {"was": "running@pve2"}}, "slowdown": 1.5})
     found.tasks = tasks
     assert len(list(harm_to_bystanders(found))) == harmed
 
@@ -441,6 +445,6 @@ def test_ceph_excuses_only_the_slow_writes_of_guests_on_it(canary: dict[str, boo
     """On a site with Ceph. A journal that doesn't say where the disks lie excuses all."""
     found = facts(HEALTHY[0], read(OLD, 310, 340, took=[[80, 151]]), check(341))
     guests = {SID: {"was": "running@pve2", "stall": 35.0}}
-    found.scene = {"nodes": ["pve2"], "guests": guests, "canaries": {SID: canary}, "slowdown": 1.5}
+    found.scene = SceneLine.from_json({"nodes": ["pve2"], "guests": guests, "canaries": {SID: canary}, "slowdown": 1.5})
     found.tasks = []
     assert len(list(harm_to_bystanders(found))) == harmed
