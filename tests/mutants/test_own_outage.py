@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 import whole_run
+from found import codes
 from whole_run import ROOT, Outcome, Place
 
 from tests.sim.test_own_defects import EXAMPLE
@@ -24,7 +25,7 @@ def test_an_outage_is_played_again() -> None:
     with whole_run.place() as here:
         outcome = play(here, EXAMPLE)
         assert (outcome.test("other-1")["verdict"], outcome.exit_code) == ("rejected", 1), outcome.output
-        assert "lost too" in outcome.test("other-1")["reason"]
+        assert "other-node-lost" in codes(outcome.test("other-1"))
         assert here.open_runs() == []
 
 

@@ -6,6 +6,7 @@ import re
 
 import pytest
 import whole_run
+from found import subjects
 
 from pytest_pveha.clock import SECOND
 from tests.mutants.sites import SITES
@@ -56,16 +57,15 @@ def test_their_work_is_no_harm(names: tuple[str, ...], told: tuple[str, ...]) ->
 
 
 @pytest.mark.proof
-def test_a_reboot_from_inside_is_no_harm_but_is_listed() -> None:
-    """A canary writes again after it. Nobody sees why the guests rebooted, so that is not proven."""
+def test_a_reboot_from_inside_only_warns() -> None:
+    """A canary writes again after it. Nobody sees why the guests rebooted."""
     guests = [{**guest, "canary": True} for guest in GUESTS]
     with whole_run.place() as here:
         defects = [colleagues.planted(here.folder, "vm_reboots_itself", "container_reboots_itself")]
         inventory = here.inventory({"guests": guests}, canaries=True, guests=OTHERS, boot_seconds=40, defects=defects)
         outcome = whole_run.run(inventory, here, "-k", "other-1", suites=SUITE)
     assert outcome.exit_code == 0, outcome.output
-    listed = [row["id"] for row in outcome.verdict["not_proven"] if row["id"].endswith(" rebooted")]
-    assert [re.sub(r"\d+", "N", name) for name in listed] == ["why ct:N rebooted", "why vm:N rebooted"]
+    assert [sid[:2] for sid in subjects(outcome.test("other-1"), "reboots_from_inside")] == ["ct", "vm"]
 
 
 @pytest.mark.slow
