@@ -21,7 +21,7 @@ from pytest_pveha.terms.levels import Levels
 NOT_AS_READY: Final = define(
     "not-as-ready",
     "the site is no longer as ready as before the first fault",
-    "Run “pveha readiness”, and fix what it reports",
+    "Run “pveha run INVENTORY -m readiness”, and fix what it reports",
 )
 """Only for an answer without findings: each check has its own code."""
 

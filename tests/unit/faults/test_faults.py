@@ -40,6 +40,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.inventory import FAULT_KINDS
 from pytest_pveha.judge import old_plans
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.record.kinds import AboutFault, FaultPlan
 from pytest_pveha.scenario.scenario import Scenario
 
 SAMPLES: tuple[Fault, ...] = (
@@ -141,7 +142,8 @@ def test_an_old_plan_line_is_judged_as_a_new_one(fault: Fault) -> None:
     del told["about"]["down"], told["about"]["hung"]  # for the rules for every test, which don't judge such lines
     if told["about"].pop("means", "") == "isolation":
         return  # no earlier version had it
-    assert old_plans.about(f"{fault.kind}-1", told["type"], told["params"]) == told["about"]
+    plan = FaultPlan(f"{fault.kind}-1", told["type"], told["params"])
+    assert old_plans.about(plan) == AboutFault.from_json(told["about"])
 
 
 @pytest.mark.parametrize(

@@ -12,11 +12,11 @@ import pytest
 from journal_builder import TEST, accepted_run, chained
 
 from pytest_pveha.cli.named_tests import suite_tests
-from pytest_pveha.judge.records import Facts, FaultRecord, FencePathRecord, TestFacts
+from pytest_pveha.judge.records import Facts, FaultRecord, TestFacts
 from pytest_pveha.judge.requirements import REQUIREMENTS, Answered, Requirement, answers, is_named
 from pytest_pveha.judge.rules import SINCE
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.record.journal import Line
+from pytest_pveha.record.kinds import ClaimLine, HistoryLine, PathLine, RunOpen
 from pytest_pveha.record.rules import RULES
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Code, Finding
@@ -98,9 +98,9 @@ def test_each_named_test_must_have_been_in_the_run() -> None:
     assert asked(BOTH, Had(ONE, "not applicable")).verdict == "not proven"
     assert "a/test_x.py::test_two was not part of this run" in asked(BOTH, Had(ONE, "accepted")).reason
     assert asked(BOTH, Had(ONE, "accepted"), Had(TWO, "accepted")).verdict == "accepted"
-    open_line = Line(1, 0, "", 0, "", "run.open", None, {"not_selected": [{"id": f"{ONE}[b]", "reason": "left out"}]})
+    open_line = RunOpen.from_json({"not_selected": [{"id": f"{ONE}[b]", "reason": "left out"}]})
     assert asked(WHOLE, Had(f"{ONE}[a]", "accepted"), facts=Facts(open=open_line)).verdict == "not proven"
-    looks = Line(1, 0, "", 0, "", "run.open", None, {"not_asked": [{"id": TWO, "reason": "it only looks"}]})
+    looks = RunOpen.from_json({"not_asked": [{"id": TWO, "reason": "it only looks"}]})
     assert asked(WHOLE, Had(ONE, "accepted"), facts=Facts(open=looks)).verdict == "not proven"
     assert (
         "was not part of this run: it only looks" in asked(BOTH, Had(ONE, "accepted"), facts=Facts(open=looks)).reason
@@ -130,9 +130,9 @@ def tried(
         fault = FaultRecord("broken-1", "Broken", {}, f"{ONE}[{name}]", proves="broken", of=(name,), before=1)
         tests[f"{ONE}[{name}]"] = TestFacts(f"{ONE}[{name}]", faults=[fault])
     left_out = [{"id": f"{ONE}[x]", "reason": "left out"}]
-    opened = Line(1, 0, "", 0, "", "run.open", None, {"rules": rules, "not_selected": left_out})
+    opened = RunOpen.from_json({"rules": rules, "not_selected": left_out})
     history = {"earlier": {"proofs": list(earlier)}}
-    facts = Facts(open=opened, tests=tests, found=found, history=history)
+    facts = Facts(open=opened, tests=tests, found=found, history=HistoryLine.from_json(history))
     return asked(one, *(Had(name, "accepted") for name in tests), facts=facts)
 
 
@@ -179,10 +179,10 @@ def test_another_test_can_show_the_same_of_a_node(verdict: str, answer: str) -> 
     other = "suites/b/test_y.py::test_quorum"
     fault = FaultRecord("broken-1", "Broken", {}, ONE, of=("pve1",), before=1)
     facts = Facts(
-        open=Line(1, 0, "", 0, "", "run.open", None, {"rules": RULES}),
+        open=RunOpen.from_json({"rules": RULES}),
         tests={
             ONE: TestFacts(ONE, faults=[fault]),
-            other: TestFacts(other, claims=[{"measure": "starved_for", "params": {"nodes": ["pve2"]}}]),
+            other: TestFacts(other, claims=[ClaimLine("starved_for", params={"nodes": ["pve2"]})]),
         },
         found={"nodes": dict.fromkeys(("pve1", "pve2"), "online")},
     )
@@ -194,7 +194,7 @@ def test_another_test_can_show_the_same_of_a_node(verdict: str, answer: str) -> 
 @pytest.mark.parametrize(("reason", "answer"), [(left_out.COVERED, "accepted"), (left_out.DESELECTED, "not proven")])
 def test_what_the_scope_covering_does_not_need_is_not_missed(reason: Code, answer: str) -> None:
     """Any other test that was left out is."""
-    opened = Line(1, 0, "", 0, "", "run.open", None, {"not_asked": [left_out.row(f"{ONE}[other-4]", "", reason())]})
+    opened = RunOpen.from_json({"not_asked": [left_out.row(f"{ONE}[other-4]", "", reason())]})
     assert asked(WHOLE, Had(f"{ONE}[other-1]", "accepted"), facts=Facts(open=opened)).verdict == answer
 
 
@@ -202,7 +202,7 @@ def test_a_fault_that_was_not_made_is_no_result() -> None:
     """Neither is a short trial before the fault."""
     for changes in ({"before": None}, {"before": 1, "trial": True}):
         fault = FaultRecord("broken-1", "Broken", {}, ONE, of=("pve1",), **changes)  # type: ignore[arg-type]
-        opened = Line(1, 0, "", 0, "", "run.open", None, {"rules": RULES})
+        opened = RunOpen.from_json({"rules": RULES})
         facts = Facts(open=opened, tests={ONE: TestFacts(ONE, faults=[fault])}, found={"nodes": {"pve1": "online"}})
         assert asked(EACH_NODE, Had(ONE, "accepted"), facts=facts).verdict == "not proven"
 
@@ -220,11 +220,8 @@ def test_every_fence_path_of_the_cluster_counts() -> None:
     """
     (fence,) = (one for one in REQUIREMENTS if one.id == "fence-paths")
     survey, cut = (f"suites/{path}" for path in fence.tests)
-    paths = [
-        FencePathRecord(one, other, "yes", "", (0.1, 0.2), "yes", "", "yes", "")
-        for one, other in (("pve1", "pve2"), ("pve2", "pve1"))
-    ]
-    opened = Line(1, 0, "", 0, "", "run.open", None, {"rules": RULES})
+    paths = [PathLine(one, other, "yes", own="yes", may="yes") for one, other in (("pve1", "pve2"), ("pve2", "pve1"))]
+    opened = RunOpen.from_json({"rules": RULES})
     two, three = ("pve1", "pve2"), ("pve1", "pve2", "pve3")
     for nodes, victims, verdict in ((two, two, "accepted"), (three, three, "not proven"), (two, two[:1], "not proven")):
         cuts = TestFacts(cut, faults=[FaultRecord("f", "F", {}, "t", before=1, of=victims)])
