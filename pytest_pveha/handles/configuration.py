@@ -11,7 +11,6 @@ import json
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from datetime import datetime
 
 from pytest_pveha.clock import Deadline
@@ -22,6 +21,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.handles.shell_reading import Answers, Reading, printed, whatever_printed
 from pytest_pveha.handles.storages import MOUNTED_AT, mounts
+from pytest_pveha.terms.requests import DISK, NODE_FILES, OPTIONS, ChangeRequest
 
 ENABLED, RUNS, MOUNTED, READ_ONLY = "enabled", "enabled and running", "mounted", "mounted read-only"
 USUAL = "usual"
@@ -42,14 +42,6 @@ _FSTAB, _MOUNTS = printed("cat", "/etc/fstab"), printed("cat", "/proc/mounts")
 _UNIT_FILES = printed("systemctl", "list-unit-files", "--no-legend", "--plain")
 _UNITS = printed("systemctl", "list-units", "--no-legend", "--plain")
 
-NODE_FILES = {
-    "/etc/network/interfaces": "network",
-    "/etc/hosts": "hosts",
-    "/etc/resolv.conf": "dns",
-    "/etc/fstab": "disks",
-    "/etc/default/pve-ha-manager": "",
-}
-"""Files of each node that HA depends on → the part of the node's API that writes them, if any."""
 _TEXTS = {path: whatever_printed("cat", path) for path in NODE_FILES}
 
 _PEOPLE = frozenset({"user.cfg", "domains.cfg", "notifications.cfg"})
@@ -58,10 +50,6 @@ _GUEST = re.compile(r"nodes/[^/]+/(qemu-server|lxc)/([0-9]+)\.conf")
 _PENDING = frozenset({"[PENDING]", "[pve:pending]"})
 _PASSING = frozenset({"lock", "parent", "tags", "description", "vmstate"})
 """Keys of guests that come and go with tasks and snapshots, or are notes."""
-DISK = re.compile(r"(?:scsi|virtio|sata|ide|efidisk|tpmstate|mp|unused)\d+|rootfs")
-"""Keys of a guest's disks. A migration with local disks may give them other volumes."""
-OPTIONS = " (options)"
-"""Suffix of the items that hold the options of a disk or mount, such as the cache mode."""
 _OF_VOLUME = re.compile(r"(?:file|volume|format|size)=")
 _RISKY = frozenset({"ro", "soft", "softerr"})
 """Options with which a storage's mount refuses writes, or fails them when its server is slow (nfs(5))."""
@@ -91,19 +79,6 @@ _EARLIEST, _LATEST = -2.0, 32.0
 begins, the second with the reply, which waits for it for at most 30 s (``background_delay``).
 Both count whole seconds."""
 _LOGGED = re.compile(rf"^([0-9.]+) \S+ qm(?:\[[0-9]+\])?: <(\S+)> {_SET.pattern}")
-
-
-@dataclass(frozen=True, slots=True)
-class ChangeRequest:
-    """A request that changed something, by the API or by `qm set`."""
-
-    who: str
-    at: float
-    """Epoch seconds by the node's clock."""
-    path: str
-    """Of the API; of `qm set` the one that does the same."""
-    items: frozenset[str] = frozenset()
-    """The settings that were changed, as far as they are logged; none: any on that path."""
 
 
 def read(

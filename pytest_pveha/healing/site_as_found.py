@@ -41,6 +41,7 @@ from pytest_pveha.observe.state.snapshot import (
     with_settings,
 )
 from pytest_pveha.observe.storages import at_hand
+from pytest_pveha.terms.tasks import START_ALL
 
 AGAIN = 60.0
 """Seconds between two equal requests: HA needs a CRM round and an LRM round for one (≤ 20 s). Also the seconds between
@@ -137,7 +138,9 @@ def _reconfigured(observer: Observer, found: Snapshot) -> str:
     if not found.configuration or not members:
         return ""
     differing = configuration.changes(found.configuration, configuration.read(observer, members))
-    words = [change.in_words for change in differing if change.is_loss or change.is_of_file]
+    words = [
+        configuration.in_words(one) for one in differing if configuration.is_loss(one) or configuration.is_of_file(one)
+    ]
     return f" (changed since the run began: {'; '.join(words[:SHOWN])})" if words else ""
 
 
@@ -176,7 +179,7 @@ def _request(
     """
     site = observer.site
     present = site.clock.now().mono
-    theirs = by_others(found, now, observer.requested)
+    theirs = {change.subject for change in by_others(found, now, observer.requested)}
     for sid, was in found.guests.items():
         if sid in theirs:
             continue
@@ -251,7 +254,7 @@ def _may_start_itself(observer: Observer, sid: str, node: str) -> bool:
     with suppress(SiteError):
         return (
             system.state(site.nodes[node], deadline(READ)) == system.STARTING
-            or any((task.type, task.node) == ("startall", node) for task in site.cluster.running_tasks(deadline(READ)))
+            or any((task.type, task.node) == (START_ALL, node) for task in site.cluster.running_tasks(deadline(READ)))
             or site.cluster.guest_status(sid, node, deadline(READ)) != "stopped"
         )
     return False

@@ -19,6 +19,7 @@ from pytest_pveha.judge.records import SECOND, Facts, TestFacts, dicts, real, te
 from pytest_pveha.record.journal import Line, of_kind
 from pytest_pveha.record.kinds import Seen, TasksLine
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.tasks import MIGRATIONS
 
 GUEST_START: Final = "guest start"
 NODE_BOOT: Final = "node boot"
@@ -35,7 +36,6 @@ OTHER: Final = "another node"
 
 _MEASURED: Final = {"restore_time": RESTORE}
 """Measure → the phase that it measures."""
-_MIGRATIONS: Final = {"qmigrate": "vm", "vzmigrate": "ct"}
 _CLEAN: Final = "all placement groups are active+clean"
 
 
@@ -197,6 +197,6 @@ def _migrations(lines: Iterable[Line]) -> Iterator[Sample]:
     """Yield how long each migration's task took; Proxmox VE gives whole seconds."""
     for line, tasks in of_kind(lines, TasksLine):
         for task, number, seconds in tasks.took:
-            if task in _MIGRATIONS:
-                subject = str(GuestId(_MIGRATIONS[task], number))
+            if task in MIGRATIONS:
+                subject = str(GuestId(MIGRATIONS[task], number))
                 yield Sample(MIGRATION, subject, line.test or "", "", seconds, max(0.0, seconds - 1), seconds + 1)

@@ -14,8 +14,11 @@ from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.clocks import wrong_clock
 from pytest_pveha.observe.condition import Condition, each_of, expectation
 from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.state.traces import read_tasks
 from pytest_pveha.observe.watchers.witness import WITNESS_TIMEOUT
+from pytest_pveha.terms.changes import Change, Traces, who_did
 from pytest_pveha.terms.expectations import WHOLE_QUORUM
+from pytest_pveha.terms.tasks import TYPES, What, starts_or_moves
 
 REREAD = 30 * SECOND
 """Nanoseconds after which a journal is read again for why a guest does not start. The LRM tries every ten seconds."""
@@ -29,7 +32,7 @@ PASSING = frozenset({"migrate", "relocate", "request_start", "request_start_bala
 _FIRST = frozenset({"queued", "request_start", "request_stop"})
 """States of an HA resource that was just added."""
 
-_TASK_ENDED = re.compile(r"end task UPID:[^ ]*:(?:qmstart|vzstart|qmigrate|vzmigrate):(\d+):[^ ]*: (.*)$")
+_TASK_ENDED = re.compile(rf"end task UPID:[^ ]*:(?:{'|'.join(filter(starts_or_moves, TYPES))}):(\d+):[^ ]*: (.*)$")
 """The end of a start or a move in the LRM's journal (wording: pve-common RESTEnvironment.pm, recorded on PVE 9.1.9; on
 9.2 a move that failed ends with ``migration aborted``)."""
 
@@ -396,12 +399,12 @@ def _stopped_by_others(observer: Observer, sid: str) -> bool:
     """Return whether HA has stopped the guest for a task of somebody else. Our own requests are no tasks."""
     if not (observer.last(f"service/{sid}") or "").startswith("stopped@") or sid in observer.requested:
         return False
-    site, stop = observer.site, (sid, "hastop")
-    if stop not in observer.changed_by_people:
-        for task in site.cluster.recent_tasks(observer.opened, site.clock.deadline(READ)):
-            if (task.id, task.type) == (sid.partition(":")[2], "hastop"):
-                observer.changed_by_people[stop] = task.user
-    return stop in observer.changed_by_people
+    stop = Change(What.STOPPED, sid)
+    if stop not in observer.explained:
+        for cause in who_did(stop, Traces(read_tasks(observer.site, observer.opened))):
+            if cause.asked_ha:
+                observer.explained[stop] = cause
+    return stop in observer.explained
 
 
 LASTING = 10.0

@@ -18,6 +18,7 @@ from pytest_pveha.observe.guest_answers import GuestAnswers
 from pytest_pveha.observe.incident import Incident
 from pytest_pveha.observe.questions import Contact, Questions
 from pytest_pveha.record.journal import Write
+from pytest_pveha.terms.changes import Cause, Change
 
 READ = 10.0
 """Seconds any single reading may take. Around a membership change the API can hang for more than five
@@ -79,10 +80,8 @@ class Observer:
         self.tell = tell
         self.requested = set(requested)
         """The HA services that we asked HA to start, stop or disable. Such a request for any other is not ours."""
-        self.left_by_people: dict[str, str] = {}
-        """Guests that other people moved or stopped, and ``status@node`` as they left them."""
-        self.changed_by_people: dict[object, str] = {}
-        """Changes of the configuration that other people made, and who that was."""
+        self.explained: dict[Change, Cause] = {}
+        """Who made the changes that other people made. The cluster soon forgets its tasks."""
         self.questions = Questions(site.clock, self.write, tell, contact)
         self.incident = Incident(site.clock)
         self.guest_answers = GuestAnswers()

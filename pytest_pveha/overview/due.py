@@ -8,7 +8,8 @@ from datetime import datetime, timedelta
 from typing import Any, Final
 
 from pytest_pveha.comparison.changes import updates
-from pytest_pveha.observe.state.configuration import POOL, Configured, changes
+from pytest_pveha.observe.state.configuration import Configured, changes, in_words
+from pytest_pveha.terms.requests import POOL
 
 _FILES: Final = ("corosync.conf", "ceph.conf", "datacenter.cfg", "storage.cfg", "replication.cfg")
 _HA: Final = ("HA resource ", "HA rule ", "HA group ")
@@ -90,9 +91,9 @@ def differences(then: State, now: State) -> list[str]:
         {part: version for part, version in state.software.items() if part not in unread} for state in (then, now)
     )
     configured = [
-        change.in_words
+        in_words(change)
         for change in changes(then.configuration, now.configuration)
-        if change.part in _FILES or change.part.startswith(POOL)
+        if change.subject in _FILES or change.subject.startswith(POOL)
     ]
     names = sorted({*then.settings, *now.settings} if then.settings and now.settings else ())
     rules = [name for name in names if name.startswith(_HA) and then.settings.get(name) != now.settings.get(name)]

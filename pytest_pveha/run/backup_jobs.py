@@ -12,6 +12,7 @@ from pytest_pveha.handles.cluster import BackupJob
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.terms.tasks import BACKUP
 
 APPEARS = 120.0
 """Seconds after a job's time in which its tasks appear: pvescheduler looks once a minute (pve-manager,
@@ -95,4 +96,4 @@ def _running(observer: Observer) -> str:
     """Return the nodes on which backups run; empty if there are none."""
     cluster = observer.site.cluster
     tasks = cluster.running_tasks(observer.site.clock.deadline(READ)) if cluster.proxmox else ()
-    return ", ".join(sorted({task.node for task in tasks if task.type == "vzdump"}))
+    return ", ".join(sorted({task.node for task in tasks if task.type == BACKUP}))

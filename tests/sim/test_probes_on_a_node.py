@@ -14,7 +14,7 @@ from pytest_pveha.handles import configuration
 from pytest_pveha.handles.agent import AgentAway, Container
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node
-from pytest_pveha.observe.state.configuration import changes
+from pytest_pveha.observe.state.configuration import changes, is_loss
 from pytest_pveha.observe.watchers.agents import AGENT_TIMEOUT
 from pytest_pveha.wire.ssh import CommandResult, Ssh
 
@@ -122,4 +122,4 @@ def test_a_timer_that_has_done_its_work_is_no_loss() -> None:
     host.gate.play(120)
     assert changes(found, read()) == []
     shell(host.gate, f"systemctl disable {timer}; systemctl stop pvestatd")
-    assert [change.item for change in changes(found, read()) if change.is_loss] == [timer, "pvestatd.service"]
+    assert [change.item for change in changes(found, read()) if is_loss(change)] == [timer, "pvestatd.service"]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from itertools import product
@@ -14,7 +13,10 @@ from pytest_pveha.handles.cluster import GuestRow, Membership
 from pytest_pveha.handles.power_offs import powered_off
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.observer import READ, View
+from pytest_pveha.observe.state.traces import read_tasks
+from pytest_pveha.terms.changes import OTHERS, Change, Traces, done_by, who_did
 from pytest_pveha.terms.finding import Finding, carrying, define, in_words
+from pytest_pveha.terms.tasks import What
 
 GUESTS_EVERY = 10 * SECOND
 """Nodes report their guests every ten seconds (pvestatd), so asking more often shows nothing new."""
@@ -38,9 +40,6 @@ LATE = 60 * SECOND
 
 DECIDES = 30 * SECOND
 """How long a new membership with half of the nodes may wait for the quorum device's vote."""
-
-_STOPS = re.compile(r"(?:qm|vz)(?:stop|shutdown|suspend|reboot|migrate|destroy)")
-"""Types of tasks after which a guest may be stopped or gone (qemu-server, pve-container)."""
 
 NODE_LOST = define(
     "other-node-lost",
@@ -330,26 +329,18 @@ class Sentinel:
         return status == "stopped"
 
     def _wished(self, sid: str) -> bool:
-        """Whether somebody asked HA to stop or move the guest, or stopped, moved or removed one without HA.
-
-        HA's own tasks have the same types, so they say nothing about guests under HA.
-        """
-        cluster, deadline = self.site.cluster, self.site.clock.deadline
+        """Whether HA is to keep the guest stopped, or other people's tasks took it down."""
         try:
-            wanted = cluster.wanted(deadline(READ)).get(sid, "ignored")
+            wanted = self.site.cluster.wanted(self.site.clock.deadline(READ)).get(sid, "ignored")
             if wanted in ("stopped", "disabled"):
                 return True
-            tasks = cluster.recent_tasks(self._since, deadline(READ)) if cluster.proxmox else ()
+            traces = Traces(read_tasks(self.site, self._since))
         except SiteError:
             return False
-        own = [task for task in tasks if task.id == sid.partition(":")[2]]
-        if wanted == "ignored":
-            return any(_STOPS.fullmatch(task.type) for task in own)
-        moved = any(task.type == "hamigrate" and not task.error for task in own)
-        return moved and sid.startswith("ct:")  # a VM runs on while it moves
+        return done_by(who_did(Change(What.DOWN, sid, managed=wanted != "ignored"), traces), OTHERS)
 
     def _powered_off(self, sid: str, node: str) -> bool:
-        """Whether the guest powered itself off."""
+        """Whether the guest shut down in good order, whoever asked for that."""
         nodes, deadline = self.site.nodes, self.site.clock.deadline(READ)
         return node in nodes.names and powered_off(sid, nodes[node], self._since, deadline)
 

@@ -46,7 +46,9 @@ def _configuration(scene: Scene) -> Answer:
 
     def complete(observer: Observer) -> Answer:
         seen[0] = now = configuration.read(observer, observer.site.nodes.names)
-        waiting = [change.in_words for change in configuration.changes(found, now) if change.is_loss]
+        waiting = [
+            configuration.in_words(one) for one in configuration.changes(found, now) if configuration.is_loss(one)
+        ]
         waiting += configuration.unread(found, now)
         return no("; ".join(waiting)) if waiting else yes("nothing is missing")
 
@@ -67,8 +69,8 @@ def _configuration(scene: Scene) -> Answer:
 def _compared(scene: Scene, before: dict[str, str], now: dict[str, str], good: str) -> Answer:
     if not before:
         return cant_tell("the site's settings were not recorded when the run began")
-    rows = settings.changed({key: before[key] for key in now if key in before}, now, scene.observer.requested)
-    lost = [row for row in rows if row.endswith(f"→ {settings.UNKNOWN}")]
-    if rows and len(lost) == len(rows):
-        return cant_tell("; ".join(rows))
-    return no("; ".join(rows)) if rows else yes(good)
+    changes = settings.changes({key: before[key] for key in now if key in before}, now, scene.observer.requested)
+    if not changes:
+        return yes(good)
+    answer = cant_tell if all(change.after == settings.UNKNOWN for change in changes) else no
+    return answer("; ".join(map(settings.in_words, changes)))

@@ -10,6 +10,9 @@ from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.cluster import Rules
 from pytest_pveha.observe.ceph_map import ASK, settled, told_by
 from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.terms.changes import STAYS, Change, Traces, done_by, who_did
+from pytest_pveha.terms.requests import CEPH_FLAGS, GROUP, OPTION, RESOURCE, RULE
+from pytest_pveha.terms.tasks import What
 
 UNKNOWN = "unknown"
 """The value of a setting that could not be read."""
@@ -22,9 +25,7 @@ CLEAN, UNCLEAN = "all active+clean", "not all active+clean"
 RULES = "HA rules"
 _OSDS = "Ceph OSDs"
 _OURS = "ours on "
-_RULE, RESOURCE = "HA rule ", "HA resource "
-_GROUP = "HA group "
-_OF_RULES = (_RULE, _GROUP, RESOURCE)
+_OF_RULES = (RULE, GROUP, RESOURCE)
 
 NODE = 20.0
 """Seconds for reading one node, with its BMC."""
@@ -47,9 +48,9 @@ def of_the_cluster(observer: Observer) -> dict[str, str]:
         settings[RULES] = UNKNOWN
     try:
         options = site.cluster.options(deadline(READ), *OPTIONS)
-        settings |= {f"datacenter option {name}": _text(options.get(name)) for name in OPTIONS}
+        settings |= {f"{OPTION}{name}": _text(options.get(name)) for name in OPTIONS}
     except SiteError:
-        settings |= {f"datacenter option {name}": UNKNOWN for name in OPTIONS}
+        settings |= {f"{OPTION}{name}": UNKNOWN for name in OPTIONS}
     try:
         settings["HA armed"] = {True: "yes", False: "no", None: UNKNOWN}[site.cluster.armed(deadline(READ))]
         settings["in maintenance"] = _list(site.cluster.manager(deadline(READ)).maintenance)
@@ -57,12 +58,12 @@ def of_the_cluster(observer: Observer) -> dict[str, str]:
         settings |= {"HA armed": UNKNOWN, "in maintenance": UNKNOWN}
     if site.has_ceph:
         try:
-            settings["Ceph flags"] = _list(site.ceph.flags(deadline(READ)))
+            settings[CEPH_FLAGS] = _list(site.ceph.flags(deadline(READ)))
             status, whole = settled(observer, lambda: site.ceph.status(deadline(READ)))
             settings["Ceph placement groups"] = {"yes": CLEAN, "no": UNCLEAN}.get(whole.verdict, UNKNOWN)
             settings["Ceph mons in quorum"] = _list(status.quorum)
         except SiteError:
-            settings |= dict.fromkeys(("Ceph flags", "Ceph placement groups", "Ceph mons in quorum"), UNKNOWN)
+            settings |= dict.fromkeys((CEPH_FLAGS, "Ceph placement groups", "Ceph mons in quorum"), UNKNOWN)
         settings[_OSDS] = _osds(observer)
     return settings
 
@@ -115,23 +116,25 @@ def ours_in(found: Mapping[str, str]) -> dict[str, str]:
     return {setting: text for setting, text in found.items() if setting.startswith(_OURS)}
 
 
-def changed(found: Mapping[str, str], now: Mapping[str, str], requested: Collection[str] = ()) -> list[str]:
-    """Return which settings differ, in words, without what others did to HA resources (``by_others``).
+def changes(found: Mapping[str, str], now: Mapping[str, str], requested: Collection[str] = ()) -> list[Change]:
+    """Return which settings differ, without what others did to HA resources (``by_others``).
 
     A setting that could not be read at first is not compared. One that can no longer be read is a difference.
 
     Args:
         requested: the HA services that we asked HA to start, stop or disable.
     """
-    return _rows(found, now, _differing(found, now) - _by_others(found, now, requested))
+    return _changes(found, now, _differing(found, now) - _by_others(found, now, requested))
 
 
-def by_others(found: Mapping[str, str], now: Mapping[str, str], requested: Collection[str] = ()) -> list[str]:
-    """Return which HA resources others have added, changed or removed, in words.
+def changed(found: Mapping[str, str], now: Mapping[str, str], requested: Collection[str] = ()) -> list[str]:
+    """Return the ``changes`` in words."""
+    return [in_words(change) for change in changes(found, now, requested)]
 
-    Neither HA nor we add or remove any. We change a resource's failback, and the state of those requested.
-    """
-    return _rows(found, now, _by_others(found, now, requested))
+
+def by_others(found: Mapping[str, str], now: Mapping[str, str], requested: Collection[str] = ()) -> list[Change]:
+    """Return which HA resources others have added, changed or removed."""
+    return _changes(found, now, _by_others(found, now, requested))
 
 
 def with_present_rules(observer: Observer, found: Mapping[str, str]) -> dict[str, str]:
@@ -143,14 +146,14 @@ def with_present_rules(observer: Observer, found: Mapping[str, str]) -> dict[str
 def placed_otherwise(found: Mapping[str, str], meant: Mapping[str, str], now: Mapping[str, str]) -> set[str]:
     """Return the HA services whose rule or group people have changed, or that are now in another group."""
     keys = {key for key in {*found, *meant} if found.get(key) != meant.get(key)}
-    texts = [table.get(key, "") for key in keys if key.startswith(_RULE) for table in (found, meant)]
+    texts = [table.get(key, "") for key in keys if key.startswith(RULE) for table in (found, meant)]
     ruled = {sid for text in texts for sid in _value(text, "resources").split(",") if sid}
     return ruled | {
         key.removeprefix(RESOURCE)
         for key, text in now.items()
         if key.startswith(RESOURCE)
         for group in [_value(text, "group")]
-        if group != _value(found.get(key, ""), "group") or f"{_GROUP}{group}" in keys
+        if group != _value(found.get(key, ""), "group") or f"{GROUP}{group}" in keys
     }
 
 
@@ -159,11 +162,14 @@ def _value(text: str, name: str) -> str:
     return next((word.removeprefix(f"{name}=") for word in text.split(" ") if word.startswith(f"{name}=")), "")
 
 
-def _rows(found: Mapping[str, str], now: Mapping[str, str], keys: Iterable[str]) -> list[str]:
-    return [_row(key, found.get(key, "absent"), now.get(key, "absent")) for key in sorted(keys)]
+def _changes(found: Mapping[str, str], now: Mapping[str, str], keys: Iterable[str]) -> list[Change]:
+    return [Change(What.CONFIGURED, key, "", found.get(key), now.get(key)) for key in sorted(keys)]
 
 
-def _row(key: str, before: str, after: str) -> str:
+def in_words(change: Change) -> str:
+    """Return a setting with its old and its new value."""
+    key = change.subject
+    before, after = ("absent" if value is None else value for value in (change.before, change.after))
     if key == _OSDS and UNKNOWN not in (before, after):
         was, is_ = (_of_osds(text) for text in (before, after))
         names = [name for name in {**was, **is_} if was.get(name) != is_.get(name)]
@@ -192,30 +198,28 @@ def _differing(found: Mapping[str, str], now: Mapping[str, str]) -> set[str]:
 
 def _by_others(found: Mapping[str, str], now: Mapping[str, str], requested: Collection[str]) -> set[str]:
     differing = _differing(found, now)
+    traces = Traces(requested=requested)
     theirs = {
         key
         for key in differing
         if key.startswith(RESOURCE)
-        and (
-            key not in found
-            or key not in now
-            or _set_by_us(found[key], key, requested) == _set_by_us(now[key], key, requested)
-        )
+        and all(done_by(who_did(change, traces), STAYS) for change in _of_resource(key, found.get(key), now.get(key)))
     }
     # a resource that is removed also leaves its rules, and a new one may have a new rule
     moved = {key.removeprefix(RESOURCE) for key in theirs if key not in found or key not in now}
     return theirs | {
         key
         for key in differing
-        if key.startswith(_RULE) and _rule_without(moved, found.get(key)) == _rule_without(moved, now.get(key))
+        if key.startswith(RULE) and _rule_without(moved, found.get(key)) == _rule_without(moved, now.get(key))
     }
 
 
-def _set_by_us(text: str, key: str, requested: Collection[str]) -> dict[str, str]:
-    """Return the settings of a resource that we may have changed."""
-    ours = {"failback", "state"} if key.removeprefix(RESOURCE) in requested else {"failback"}
-    words = (word.partition("=") for word in text.split(" "))
-    return {name: value for name, _, value in words if name in ours}
+def _of_resource(key: str, before: str | None, after: str | None) -> list[Change]:
+    """Return the changes of an HA resource, one for each of its settings."""
+    if before is None or after is None:
+        return [Change(What.EXISTS, key)]
+    names = {word.partition("=")[0] for word in {*before.split(" ")} ^ {*after.split(" ")}}
+    return [Change(What.CONFIGURED, key, name) for name in sorted(names)]
 
 
 def _rule_without(sids: Collection[str], text: str | None) -> str | None:

@@ -17,6 +17,10 @@ from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.state import configuration, settings
 from pytest_pveha.observe.storages import at_hand
 from pytest_pveha.record.journal import BY_OTHERS
+from pytest_pveha.terms.changes import STAYS, Change, Traces, done_by, who_did
+from pytest_pveha.terms.placement import Placement
+from pytest_pveha.terms.requests import RESOURCE
+from pytest_pveha.terms.tasks import What
 
 RETRY_FOR = 60.0
 """Seconds for which a site that answered before is asked again."""
@@ -164,39 +168,40 @@ def _boot_id_and_watchdog(observer: Observer, node: Node) -> tuple[str, bool]:
     return answers.of(BOOT_ID), answers.of(_WATCHDOG)
 
 
-def by_others(found: Snapshot, now: Snapshot, requested: Collection[str] = ()) -> dict[str, list[str]]:
-    """Return what others did to guests and HA resources between two snapshots, in words.
-
-    Neither HA nor we add or remove a guest or a resource, and we change the state only of those requested. A guest
-    without HA is moved by operators alone, and started by them or with its node.
+def by_others(found: Snapshot, now: Snapshot, requested: Collection[str] = ()) -> list[Change]:
+    """Return the changes of guests and HA states between two snapshots that only other people make.
 
     Args:
         requested: the HA services that we asked HA to start, stop or disable.
     """
     if found.wanted is None or now.wanted is None:
-        return {}
+        return []
     if _all_gone(found.guests, now.guests) or _all_gone(found.wanted, now.wanted):
-        return {}  # no operator removes them all: the cluster has lost its configuration
-    changes: dict[str, list[str]] = {}
+        return []  # no operator removes them all: the cluster has lost its configuration
+    changes = []
     for sid in sorted({*found.guests, *now.guests}):
-        was, is_ = found.guests.get(sid, "absent"), now.guests.get(sid, "absent")
-        free = all(wanted.get(sid, "ignored") == "ignored" for wanted in (found.wanted, now.wanted))
-        if was != is_ and ("absent" in (was, is_) or (free and _started_or_moved(was, is_))):
-            changes[sid] = [f"guest {sid}: {was} → {is_}"]
-    for sid in sorted({*found.wanted, *now.wanted} - {*requested}):
-        was, is_ = found.wanted.get(sid, "absent"), now.wanted.get(sid, "absent")
-        if was != is_:
-            changes.setdefault(sid, []).append(f"{settings.RESOURCE}{sid}: {was} → {is_}")
-    return changes
+        was, is_ = found.guests.get(sid), now.guests.get(sid)
+        managed = any(wanted.get(sid, "ignored") != "ignored" for wanted in (found.wanted, now.wanted))
+        changes += [Change(_what(was, is_), sid, "", was, is_, managed)] if was != is_ else []
+    for sid in sorted({*found.wanted, *now.wanted}):
+        was, is_ = found.wanted.get(sid), now.wanted.get(sid)
+        changes += [Change(What.HA_STATE, sid, "", was, is_)] if was != is_ else []
+    traces = Traces(requested=requested)
+    return [change for change in changes if done_by(who_did(change, traces), STAYS)]
 
 
 def _all_gone(found: Mapping[str, str], now: Mapping[str, str]) -> bool:
     return bool(found) and not found.keys() & now.keys()
 
 
-def _started_or_moved(was: str, now: str) -> bool:
-    """Whether the guest was started, or is on another node in the same state."""
-    return now.startswith("running@") if was.startswith("stopped@") else was.partition("@")[0] == now.partition("@")[0]
+def _what(was: str | None, now: str | None) -> What:
+    """Return what happened to a guest that had one ``status@node`` and has another."""
+    if was is None or now is None:
+        return What.EXISTS
+    before, after = Placement.of(was).state, Placement.of(now).state
+    if before == after:
+        return What.MOVED
+    return What.STARTED if (before, after) == ("stopped", "running") else What.INTERRUPTED
 
 
 def differences(found: Snapshot, now: Snapshot, requested: Collection[str] = ()) -> list[str]:
@@ -207,7 +212,7 @@ def differences(found: Snapshot, now: Snapshot, requested: Collection[str] = ())
     the lock for two more minutes, and until then the node has no watchdog.
     """
     rows = [] if now.quorate == found.quorate else [f"quorate: {found.quorate} → {now.quorate}"]
-    theirs = by_others(found, now, requested)
+    theirs = {change.subject for change in by_others(found, now, requested)}
     for what, before, after in (
         ("node", found.nodes, now.nodes),
         ("service", found.services, now.services),
@@ -253,8 +258,9 @@ def surroundings(found: Snapshot, now: Snapshot, requested: Collection[str] = ()
 
 def _theirs(found: Snapshot, now: Snapshot, requested: Collection[str]) -> list[str]:
     """Return what others did. Where all settings of a resource were read, its state is not listed by itself."""
-    rows = [row for rows in by_others(found, now, requested).values() for row in rows]
-    if not found.settings or not now.settings:
-        return rows
-    resources = settings.by_others(found.settings, now.settings, requested)
-    return [*(row for row in rows if not row.startswith(settings.RESOURCE)), *resources]
+    changes = by_others(found, now, requested)
+    if found.settings and now.settings:
+        changes = [change for change in changes if change.what != What.HA_STATE]
+        changes += settings.by_others(found.settings, now.settings, requested)
+    names = {What.HA_STATE: RESOURCE, What.CONFIGURED: ""}
+    return [settings.in_words(replace(one, subject=names.get(one.what, "guest ") + one.subject)) for one in changes]

@@ -10,32 +10,20 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.cluster import RecentTask
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.power_offs import power_offs
 from pytest_pveha.observe.observer import READ, Observer, View
+from pytest_pveha.observe.state.traces import as_task, read_power_offs
+from pytest_pveha.terms.changes import SHUTS_DOWN, SLACK
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.tasks import Task, What, starts_or_moves, task_type
 
 EVERY = 60
 """Seconds between two readings. A node lists only 25 tasks (pve-common, RESTEnvironment.pm, active_workers)."""
-
-SLACK = 5
-"""Seconds by which a task's times may be off: they are whole seconds of its node's clock."""
-
-SHUTS_DOWN = 90
-"""Seconds before its power-off in which a guest may be shutting down: systemd's default time to stop a unit."""
 
 SHOWN = 3
 """Maximum number of failed tasks in the journal."""
 
 QUOTED = 200
 """Maximum length of a task's error."""
-
-_ASKS = re.compile(r"(?:qm|vz)(?:shutdown|stop|reboot)|qmigrate|vzmigrate|stopall|vzdump")
-"""Types of tasks that may ask a guest to shut down."""
-
-_COPIES = re.compile(r"vzdump|(?:qm|vz)(?:restore|clone)|(?:qm?|vz)migrate|qmmove|move_volume")
-_STARTS_OR_MOVES = r"(?:qm|vz)start|(?:qm?|vz)migrate"
-
-AT_ONCE = 1
-"""Seconds within which a task fails that is refused, such as for a lock on its guest."""
 
 _TROUBLE = re.compile(r"ERROR: |failed|can't|unable", re.IGNORECASE)
 """A log line that says what went wrong (pve-guest-common, AbstractMigrate.pm, log)."""
@@ -47,8 +35,8 @@ class ClusterTasks:
     def __init__(self, observer: Observer) -> None:
         self._observer = observer
         self._since = self._read_at = self._now()
-        self._tasks: dict[tuple[str, str, str, int], tuple[RecentTask, float]] = {}
-        """Each task as it was seen last, and by when it ends (epoch s)."""
+        self._tasks: dict[tuple[str, str, str, int], tuple[RecentTask, Task]] = {}
+        """Each task as it was seen last, and with its moments. One that still ran lasts until the next reading."""
 
     def __call__(self, view: View) -> None:
         if view.whole and self._now() >= self._read_at + EVERY:
@@ -65,41 +53,25 @@ class ClusterTasks:
         with suppress(SiteError):
             self._read()
             now = self._observer.site.clock.now()
-
-            def mono(epoch: float) -> int:
-                return now.mono + round(epoch * SECOND) - now.utc
-
-            tasks = [self._tasks[key] for key in sorted(self._tasks) if not _was_refused(self._tasks[key][0])]
-            rows = [[task.type, task.id, task.node, mono(task.began - SLACK), mono(end + SLACK)] for task, end in tasks]
-            rows += [
-                ["poweroff", vmid, node.name, mono(at - SHUTS_DOWN), mono(at + SLACK)]
-                for node, sids in ended
-                for vmid, at in self._power_offs(node)
-                if f"vm:{vmid}" in sids or f"ct:{vmid}" in sids
+            site = self._observer.site
+            seen = [self._tasks[key] for key in sorted(self._tasks)]
+            tasks = [task for _, task in seen if not task.refused]
+            offs = [off for node, sids in ended for off in read_power_offs(site, node, sids, self._since, tasks)]
+            shift = now.mono - now.utc
+            rows = [
+                [task.type, task.id, task.node, task.begin - earlier + shift, task.end + SLACK + shift]
+                for some, earlier in ((tasks, SLACK), (offs, SHUTS_DOWN))
+                for task in some
             ]
-            took = sorted([task.type, task.id, task.took] for task, _ in tasks if task.took is not None)
-            self._observer.write("tasks", {"tasks": rows, "took": took, "failed": self._failed()})
-
-    def _power_offs(self, node: Node) -> list[tuple[str, int]]:
-        """Return the power-offs that no task asked for. A guest that obeys one powers itself off, too."""
-        try:
-            offs = power_offs(node, self._since, self._observer.site.clock.deadline(READ))
-        except SiteError:
-            return []
-        asking = [(task, end) for task, end in self._tasks.values() if _ASKS.fullmatch(task.type)]
-        return [
-            (vmid, at)
-            for vmid, at in offs
-            if not any(
-                task.id in ("", vmid) and task.node == node.name and task.began - SLACK <= at <= end + SHUTS_DOWN
-                for task, end in asking
+            took = sorted(
+                [told.type, told.id, told.took] for told, task in seen if told.took is not None and not task.refused
             )
-        ]
+            self._observer.write("tasks", {"tasks": rows, "took": took, "failed": self._failed()})
 
     def _failed(self) -> list[str]:
         """Describe the first failed tasks, one per error. Ignore consoles, which often end with an error."""
         tasks = sorted((task for task, _ in self._tasks.values() if task.error), key=lambda task: task.began)
-        first = {task.error: task for task in reversed(tasks) if not task.type.endswith(("proxy", "shell"))}
+        first = {task.error: task for task in reversed(tasks) if not task_type(task.type).console}
         return [
             f"{f'{task.type} {task.id}'.strip()} on {task.node}: {_why(self._observer, task)}"
             for task in sorted(first.values(), key=lambda task: task.began)[:SHOWN]
@@ -108,8 +80,7 @@ class ClusterTasks:
     def _read(self) -> None:
         site, self._read_at = self._observer.site, self._now()
         for task in site.cluster.recent_tasks(self._since, site.clock.deadline(READ)) if site.cluster.proxmox else ():
-            end = self._read_at + EVERY if task.took is None else task.began + task.took
-            self._tasks[task.type, task.id, task.node, task.began] = task, end
+            self._tasks[task.type, task.id, task.node, task.began] = task, as_task(task, self._read_at + EVERY)
 
     def _now(self) -> float:
         return self._observer.site.clock.now().utc / SECOND
@@ -120,7 +91,7 @@ def work_under_way(observer: Observer) -> str:
     site = observer.site
     with suppress(SiteError):
         tasks = site.cluster.running_tasks(site.clock.deadline(READ)) if site.cluster.proxmox else ()
-        return ", ".join(f"the task {task.type} on {task.node}" for task in tasks if _COPIES.fullmatch(task.type))
+        return ", ".join(f"the task {task.type} on {task.node}" for task in tasks if task_type(task.type).copies)
     return ""
 
 
@@ -129,7 +100,7 @@ def first_failure(observer: Observer, sid: str, since: float) -> str:
     site = observer.site
     with suppress(SiteError):
         for task in sorted(site.cluster.recent_tasks(since, site.clock.deadline(READ)), key=lambda task: task.began):
-            if task.error and task.id == sid.partition(":")[2] and re.fullmatch(_STARTS_OR_MOVES, task.type):
+            if task.error and task.id == GuestId.of(sid).number and starts_or_moves(task.type):
                 return _why(observer, task)
     return ""
 
@@ -137,14 +108,8 @@ def first_failure(observer: Observer, sid: str, since: float) -> str:
 def _why(observer: Observer, task: RecentTask) -> str:
     """Return the task's error. That of a migration is only ``migration aborted``, and its log has the cause."""
     site = observer.site
-    if "migrat" in task.type:
+    if What.MOVED in task_type(task.type).does:
         with suppress(SiteError):
             log = site.copies.log(task.upid, task.node, site.clock.deadline(READ))
             return next((line for line in log if _TROUBLE.search(line)), task.error)[:QUOTED]
     return task.error[:QUOTED]
-
-
-def _was_refused(task: RecentTask) -> bool:
-    """Return whether the task failed before it could stop or hold up a guest. Then it explains nothing."""
-    at_once = bool(task.error) and task.took is not None and task.took <= AT_ONCE
-    return at_once and not re.fullmatch(_STARTS_OR_MOVES, task.type)

@@ -223,6 +223,8 @@ def test_a_protected_guest_that_falls_stops() -> None:
     [
         ("qmshutdown", "107", {}, False),
         ("qmdestroy", "107", {"vm:107": "ignored"}, False),
+        ("qmigrate", "107", {}, False),
+        ("qmreboot", "107", {"vm:107": "started"}, False),
         ("qmstart", "107", {}, True),
         ("qmshutdown", "106", {}, True),
         ("qmshutdown", "107", {"vm:107": "started"}, True),

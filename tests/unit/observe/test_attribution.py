@@ -10,11 +10,12 @@ import pytest
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.handles.cluster import RecentTask
-from pytest_pveha.handles.configuration import ChangeRequest
+from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.state import configuration
+from pytest_pveha.observe.state import attribution, traces
 from pytest_pveha.observe.state.attribution import as_people_left_it, moved, settings_as_left
 from pytest_pveha.observe.state.snapshot import Snapshot
+from pytest_pveha.terms.requests import ChangeRequest
 
 FOUND = Snapshot(
     "c",
@@ -26,12 +27,19 @@ FOUND = Snapshot(
 )
 
 
+def task(text: str) -> RecentTask:
+    """A task such as ``hamigrate 101``, or with its node, begin and error: ``qmstop 107 n1 50 locked``."""
+    kind, about, *more = text.split(" ")
+    node, began, error = (*more, *("n1", "100", "")[len(more) :])
+    return RecentTask(kind, about, "eve@pam", 1, node, int(began), error)
+
+
 def observer(*tasks: str) -> Observer:
-    """A cluster that remembers these tasks, such as ``hamigrate 101``."""
-    told = tuple(RecentTask(*task.split(" "), "eve@pam") for task in tasks)
+    """A cluster that remembers these tasks."""
+    told = tuple(map(task, tasks))
     cluster = SimpleNamespace(proxmox=True, recent_tasks=lambda since, deadline: told)
     site = SimpleNamespace(guests=SimpleNamespace(sids=("vm:107",)), cluster=cluster, clock=LiveClock())
-    return cast("Observer", SimpleNamespace(site=site, opened=0.0, left_by_people={}))
+    return cast("Observer", SimpleNamespace(site=site, opened=0.0, explained={}))
 
 
 @pytest.mark.parametrize(
@@ -44,6 +52,18 @@ def observer(*tasks: str) -> Observer:
         ("vm:107", "stopped@n1", "", ["qmshutdown 107"], True),
         ("vm:107", "stopped@n1", "", ["qmstart 107"], False),
         ("vm:107", "stopped@n1", "", ["qmshutdown 107", "stopall "], False),  # its node shut down
+        ("vm:107", "stopped@n1", "", ["qmshutdown 107", "stopall  n2"], True),
+        ("vm:107", "stopped@n1", "", ["qmshutdown 107", "stopall  n1 900"], True),
+        (
+            "vm:107",
+            "stopped@n1",
+            "",
+            ["qmshutdown 107", "qmstart 107 n1 200", "qmshutdown 107 n1 900", "stopall  n1 900"],
+            False,
+        ),
+        ("vm:107", "stopped@n1", "", ["qmstop 107 n1 100 locked"], False),
+        ("vm:101", "running@n2", "started@n2", ["hamigrate 101 n1 100 refused"], False),
+        ("vm:107", "paused@n1", "", ["qmpause 107"], True),
     ],
 )
 def test_a_task_says_whose_work_it_is(sid: str, now: str, service: str, tasks: list[str], stays: bool) -> None:
@@ -56,6 +76,27 @@ def test_a_task_says_whose_work_it_is(sid: str, now: str, service: str, tasks: l
     assert (meant.services == there.services) is (stays or not service)
     watching.site.cluster.recent_tasks = lambda since, deadline: ()  # type: ignore[method-assign]
     assert as_people_left_it(watching, FOUND, there) == meant, "the cluster forgets its tasks"
+
+
+def test_a_remembered_stop_ends_with_the_next_start() -> None:
+    """If our fault then stops the guest, healing starts it."""
+    there, watching = replace(FOUND, guests={**FOUND.guests, "vm:107": "stopped@n1"}), observer("qmshutdown 107")
+    assert as_people_left_it(watching, FOUND, there) == there
+    for tasks in ([task("qmstart 107 n1 200")], []):
+        watching.site.cluster.recent_tasks = lambda since, deadline, tasks=tasks: tasks  # type: ignore[method-assign]
+        assert as_people_left_it(watching, FOUND, there) == FOUND
+
+
+@pytest.mark.parametrize(
+    ("tasks", "stays"),
+    [([], True), (["vzdump "], True), (["stopall  n2"], True), (["stopall "], False), (["qmstart 107 n1 200"], False)],
+)
+def test_a_guest_that_powered_itself_off_stays_off(tasks: list[str], stays: bool, monkeypatch) -> None:
+    """Unless it obeyed its node's shutdown, or was started again since."""
+    there, watching = replace(FOUND, guests={**FOUND.guests, "vm:107": "stopped@n1"}), observer(*tasks)
+    watching.site.guests.sids, watching.site.nodes = (), Nodes([SimpleNamespace(name="n1")])
+    monkeypatch.setattr(traces, "power_offs", lambda node, since, deadline: [("107", 110)])
+    assert as_people_left_it(watching, FOUND, there) == (there if stays else FOUND)
 
 
 @pytest.mark.parametrize(
@@ -74,5 +115,5 @@ def test_a_task_says_whose_work_it_is(sid: str, now: str, service: str, tasks: l
 def test_a_request_says_whose_setting_it_is(key: str, path: str, stays: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     """Without one, the setting must be as it was found."""
     found, now = replace(FOUND, settings={key: "old"}, configured_at=1.0), {key: "new"}
-    monkeypatch.setattr(configuration, "writes", lambda observer, since: ([ChangeRequest("eve@pam", 2.0, path)], []))
-    assert settings_as_left(SimpleNamespace(changed_by_people={}), found, now) == {key: "new" if stays else "old"}
+    monkeypatch.setattr(attribution, "read_requests", lambda site, since: ([ChangeRequest("eve@pam", 2.0, path)], []))
+    assert settings_as_left(SimpleNamespace(site=None, explained={}), found, now) == {key: "new" if stays else "old"}

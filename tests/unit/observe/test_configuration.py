@@ -15,7 +15,7 @@ from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import ProtocolError, Unreachable
 from pytest_pveha.handles import configuration as files
 from pytest_pveha.handles.cluster import RecentTask
-from pytest_pveha.handles.configuration import MOUNTED, OTHER, RUNS, SAME, ChangeRequest, digests
+from pytest_pveha.handles.configuration import MOUNTED, OTHER, RUNS, SAME, digests
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell_reading import Answers, Reading
@@ -23,7 +23,10 @@ from pytest_pveha.observe import audits
 from pytest_pveha.observe.audits import as_found
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import configuration
-from pytest_pveha.observe.state.configuration import Change, changes, compare, unread
+from pytest_pveha.observe.state.configuration import changes, compare, in_words, is_loss, unread
+from pytest_pveha.terms.changes import Change
+from pytest_pveha.terms.requests import ChangeRequest
+from pytest_pveha.terms.tasks import What
 from pytest_pveha.wire.ssh import CommandResult
 
 GUEST = """/etc/pve/nodes/{node}/qemu-server/101.conf:#notes
@@ -89,7 +92,7 @@ def test_a_change_shows_its_values_unless_they_may_be_secret(file: str, before: 
         {"files": {}, **digests("".join(f"/etc/pve/{file}:{line}\n" for line in text.split("|")))}
         for text in (before, after)
     )
-    assert changes(found, now)[0].in_words.endswith(words)
+    assert in_words(changes(found, now)[0]).endswith(words)
     stored = json.loads(json.dumps(deepcopy(found)))
     assert all(re.fullmatch(r"[0-9a-f]{8}(\+secret)?", value) for part in stored.values() for value in part.values())
     assert not changes(stored, found)
@@ -135,7 +138,7 @@ def test_what_is_worse(part: str, now: dict[str, str | None], loss: bool) -> Non
     """A node or pool that lost something is worse. Of files only the difference is known."""
     after = {item: state for item, state in ({**FOUND[part], **now}).items() if state is not None}
     (change,) = changes(FOUND, {**FOUND, part: after})
-    assert change.is_loss is loss
+    assert is_loss(change) is loss
 
 
 def test_a_change_is_held_against_one_test() -> None:
@@ -143,7 +146,7 @@ def test_a_change_is_held_against_one_test() -> None:
     now = {**FOUND, "vm:101": {"memory": "x"}, "pool rbd": {}, "node n1": {files.COROSYNC: SAME, "cron.service": RUNS}}
     del now["storage.cfg"]
     left = changes(configuration.for_next_test(FOUND, now), now)
-    assert {(change.part, change.item) for change in left} == {
+    assert {(change.subject, change.item) for change in left} == {
         ("node n1", "/srv"), ("pool rbd", "size"), ("pool rbd", "min_size"), ("pool rbd", "crush_rule"),
     }  # fmt: skip
 
@@ -152,7 +155,7 @@ def test_a_guest_that_is_gone_is_a_change_and_a_new_one_is_none() -> None:
     """Nor is a new HA resource. The next test begins without the guest."""
     now = {part: items for part, items in FOUND.items() if part != "vm:101"}
     now |= {"vm:102": {"memory": "a"}, "HA resources": {"vm:101": "d", "vm:102": "d"}}
-    assert [change.in_words for change in changes(FOUND, now)] == ["vm:101: the file is gone"]
+    assert [in_words(change) for change in changes(FOUND, now)] == ["vm:101: the file is gone"]
     assert changes(configuration.for_next_test(FOUND, now), now) == []
 
 
@@ -162,15 +165,15 @@ def test_what_cannot_be_read_is_not_compared() -> None:
     assert unread(FOUND, {}) == ["node n1", "node n2", "HA resources", "the cluster's files", "pools"]
     now = {part: items for part, items in FOUND.items() if part != "HA resources"}
     assert changes(FOUND, now) == []
-    assert all(change.is_loss for change in changes(FOUND, {**now, "pool new": {}} | {"pool rbd": {}}))
+    assert all(is_loss(change) for change in changes(FOUND, {**now, "pool new": {}} | {"pool rbd": {}}))
 
 
 def observer(writes: list[ChangeRequest], tasks: list[RecentTask], monkeypatch: pytest.MonkeyPatch) -> Observer:
     """A site of one node on which these requests and tasks were made."""
     cluster = SimpleNamespace(proxmox=True, recent_tasks=lambda since, deadline: tuple(tasks))
     site = SimpleNamespace(cluster=cluster, clock=LiveClock(), nodes=[SimpleNamespace(name="n1")])
-    monkeypatch.setattr(configuration.configuration, "writes", lambda node, since, deadline: writes)
-    return cast("Observer", SimpleNamespace(site=site, changed_by_people={}))
+    monkeypatch.setattr(files, "writes", lambda node, since, deadline: writes)
+    return cast("Observer", SimpleNamespace(site=site, explained={}, requested=set()))
 
 
 @pytest.mark.parametrize(
@@ -214,7 +217,7 @@ def test_who_changed_it(
     writes = [ChangeRequest("root@pam", 10.0, path)] if path else []
     tasks = [RecentTask(task, "101", "root@pam")] if task else []
     there = observer(writes, tasks, monkeypatch)
-    change = Change(part, item, "2", "1")
+    change = Change(What.CONFIGURED, part, item, "2", "1")
     assert (change in configuration.by_whom(there, 5.0, [change])[0]) is explained
     tasks.clear()
     assert (change in configuration.by_whom(there, 5.0, [change])[0]) is explained, "the cluster forgets its tasks"
@@ -284,7 +287,7 @@ def test_only_what_was_typed_is_explained(
     there = observer(
         [ChangeRequest("root@pam", 10.0, "/nodes/n1/qemu/101/config", frozenset({typed}))], [], monkeypatch
     )
-    change = Change("vm:101", item, "2", "1")
+    change = Change(What.CONFIGURED, "vm:101", item, "2", "1")
     assert (change in configuration.by_whom(there, 5.0, [change])[0]) is explained
 
 

@@ -1,0 +1,61 @@
+"""Reads what shows who was at work on the site: the cluster's tasks, guests' power-offs, and logged requests."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+
+from pytest_pveha.clock import SECOND
+from pytest_pveha.errors import SiteError
+from pytest_pveha.handles import configuration
+from pytest_pveha.handles.cluster import RecentTask
+from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.power_offs import power_offs
+from pytest_pveha.handles.site import Site
+from pytest_pveha.observe.observer import READ
+from pytest_pveha.terms.changes import SLACK, own_power_offs
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.requests import ChangeRequest
+from pytest_pveha.terms.tasks import Task, was_refused
+
+LOGS = 20.0
+"""Seconds for reading one node's logs."""
+
+
+def as_task(task: RecentTask, running_until: float) -> Task:
+    """Return the task with its moments in epoch ns. One that still runs ends at that time (epoch s)."""
+    end = max(task.began, running_until) if task.took is None else task.began + task.took
+    failed = bool(task.error)
+    refused = was_refused(task.type, failed=failed, took=task.took)
+    return Task(task.type, task.id, task.node, task.began * SECOND, round(end * SECOND), task.user, failed, refused)
+
+
+def read_tasks(site: Site, since: float) -> list[Task]:
+    """Return the tasks since then (epoch s) that the cluster still lists.
+
+    Raises:
+        SiteError: the API doesn't answer.
+    """
+    recent = site.cluster.recent_tasks(since, site.clock.deadline(READ)) if site.cluster.proxmox else ()
+    return [as_task(task, site.clock.now().utc / SECOND) for task in recent]
+
+
+def read_power_offs(site: Site, node: Node, sids: Collection[str], since: float, tasks: Sequence[Task]) -> list[Task]:
+    """Return when these guests are known to have powered themselves off on the node, unasked by these tasks."""
+    try:
+        offs = power_offs(node, since, site.clock.deadline(READ))
+    except SiteError:
+        return []
+    named = {GuestId.of(sid).number: sid for sid in sids}
+    return own_power_offs([(named[number], at * SECOND) for number, at in offs if number in named], node.name, tasks)
+
+
+def read_requests(site: Site, since: float) -> tuple[list[ChangeRequest], list[str]]:
+    """Return the requests that changed something since then (epoch s), and the logs that couldn't be read."""
+    found: list[ChangeRequest] = []
+    unread = []
+    for node in site.nodes:
+        try:
+            found += configuration.writes(node, since - SLACK / SECOND, site.clock.deadline(LOGS))
+        except SiteError:
+            unread.append(f"the access log of {node.name}")
+    return configuration.itemised(found), unread

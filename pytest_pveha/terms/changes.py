@@ -1,0 +1,178 @@
+"""Who did this? The one answer for healing, the sentinel, the audits and the judge.
+
+Callers differ only in whose changes they tolerate:
+
+* Healing leaves what ``STAYS``, and undoes the rest.
+* The sentinel goes on after what ``OTHERS`` did.
+* The judge excuses what ``OTHERS`` did, for as long as their task lasted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final, Literal
+
+from pytest_pveha.clock import SECOND
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.requests import DISK, FIREWALL, GUESTS, RESOURCE, RESOURCES, ChangeRequest
+from pytest_pveha.terms.tasks import ASK_TO_MOVE, POWER_OFF, STOP_ALL, Task, What, task_type
+
+By = Literal["colleague", "somebody", "guest", "node", "HA", "us"]
+"""``colleague``: a task or a request shows it. ``somebody``: nothing shows it, but neither HA nor we do such a thing.
+``guest``: it powered itself off. ``node``: it stopped all its guests, as it does when we shut it down."""
+
+STAYS: Final[frozenset[By]] = frozenset({"colleague", "somebody", "guest"})
+OTHERS: Final[frozenset[By]] = STAYS | {"node"}
+
+SLACK: Final = 5 * SECOND
+"""How far a task's times may be off: they are whole seconds of its node's clock."""
+
+SHUTS_DOWN: Final = 90 * SECOND
+"""How long a guest may be shutting down before its power-off: systemd's default time to stop a unit."""
+
+_SET_BY_US: Final = "failback"
+"""The only setting of an HA resource that a fault changes, besides its state."""
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """Something that happened to a guest, or a setting that differs."""
+
+    what: What
+    subject: str
+    """A guest's id, a part of the configuration or a setting's name; empty for any guest."""
+    item: str = ""
+    """The key in that part or setting."""
+    before: str | None = None
+    after: str | None = None
+    """None: there is none."""
+    managed: bool = True
+    """Whether HA manages the guest, or may."""
+    node: str = ""
+    """The node on which it happened, if that is known."""
+
+
+@dataclass(frozen=True, slots=True)
+class Traces:
+    """What shows who was at work."""
+
+    tasks: Sequence[Task] = ()
+    requests: Sequence[ChangeRequest] = ()
+    requested: Collection[str] = ()
+    """The guests that we asked HA to start, stop or disable."""
+
+
+@dataclass(frozen=True, slots=True)
+class Cause:
+    """Somebody who may have made a change."""
+
+    by: By
+    name: str = ""
+    """The user and the task, for people; empty if nothing shows them."""
+    task: Task | None = None
+
+    @property
+    def asked_ha(self) -> bool:
+        """Whether the task only asked HA for the change, which then follows it."""
+        return self.task is not None and task_type(self.task.type).begun == "to ask HA"
+
+
+def who_did(change: Change, traces: Traces) -> list[Cause]:
+    """Return who may have made the change, the most telling cause first. None is known for a crash or an editor."""
+    tasks = [_of_task(change, task, traces) for task in _tasks(change, traces.tasks)]
+    if change.what != What.CONFIGURED:
+        return [*tasks, *_inferred(change, traces)]
+    requests = [
+        Cause("colleague", request.who)
+        for request in traces.requests
+        if request.may_have_written(change.subject, change.item, new=change.before is None)
+    ]
+    return [*tasks, *requests, *_migrations(change, traces.tasks), *_inferred(change, traces)]
+
+
+def done_by(causes: Iterable[Cause], whom: Collection[By]) -> bool:
+    """Return whether one of the causes is one of these."""
+    return any(cause.by in whom for cause in causes)
+
+
+def own_power_offs(offs: Iterable[tuple[str, int]], node: str, tasks: Sequence[Task]) -> list[Task]:
+    """Return the power-offs that no task asked for, as tasks. A guest that obeys a task powers itself off, too.
+
+    Args:
+        offs: each guest's id, and when it powered itself off on that node (ns of the tasks' clock).
+    """
+    return [
+        Task(POWER_OFF, GuestId.of(sid).number, node, at, at)
+        for sid, at in offs
+        for asking in [_tasks(Change(What.ASKED_OFF, sid, node=node), tasks)]
+        if not any(task.begin - SLACK <= at <= task.end + SHUTS_DOWN for task in asking)
+    ]
+
+
+def _tasks(change: Change, tasks: Sequence[Task]) -> list[Task]:
+    """Return the tasks that may have made the change."""
+    what, number = _about(change)
+    own = [task for task in tasks if not change.subject or (number and task.is_about(number))]
+    if what == What.STOPPED:  # a stop explains nothing once the guest was started again, but HA may stop it later
+        starts = [task.begin for task in own if task_type(task.type).does == What.STARTED and not task.failed]
+        own = [task for task in own if task_type(task.type).begun == "to ask HA" or task.end >= max(starts, default=0)]
+    if GuestId.of(change.subject).is_vm and not what & What.MOVED:  # HA migrates a VM while it runs
+        own = [task for task in own if task.type != ASK_TO_MOVE]
+    return [
+        task
+        for task in own
+        if task_type(task.type).does & what
+        and (not task.refused or change.what == What.CONFIGURED)  # it may have written a part before it failed
+        and (not change.node or not task.node or task.node == change.node)
+    ]
+
+
+def _about(change: Change) -> tuple[What, str]:
+    """Return what a task must do to explain the change, and the number of its guest; empty if it has none."""
+    if change.subject == RESOURCES:
+        return What.HA_STATE, GuestId.of(change.item).number
+    if firewall := FIREWALL.fullmatch(change.subject):
+        return change.what, firewall["number"] or ""
+    return change.what, GuestId.of(change.subject).number if change.subject.startswith(GUESTS) else ""
+
+
+def _of_task(change: Change, task: Task, traces: Traces) -> Cause:
+    begun = task_type(task.type).begun
+    by: By = "colleague"
+    if task.type == POWER_OFF:
+        by = "guest"
+    elif begun == "also by HA" and change.managed:
+        by = "HA"
+    elif begun == "also by the node" or (begun == "also by HA" and _is_part_of_stop_all(task, traces.tasks)):
+        by = "node"
+    return Cause(by, f"{task.user}, task {task.type}", task)
+
+
+def _is_part_of_stop_all(task: Task, tasks: Iterable[Task]) -> bool:
+    return What.STOPPED in task_type(task.type).does and any(
+        (whole.type, whole.node) == (STOP_ALL, task.node) and whole.begin - SLACK <= task.begin <= whole.end + SLACK
+        for whole in tasks
+    )
+
+
+def _migrations(change: Change, tasks: Sequence[Task]) -> Iterator[Cause]:
+    """Yield the migrations that may have given a guest's disk another volume. Most of them change no disk."""
+    if change.subject.startswith(GUESTS) and DISK.fullmatch(change.item):
+        moves = who_did(Change(What.MOVED, change.subject), Traces(tasks))
+        yield from (cause for cause in moves if not cause.asked_ha)
+
+
+def _inferred(change: Change, traces: Traces) -> Iterator[Cause]:
+    """Yield who made a change that leaves no trace, from what HA and we never do.
+
+    Neither adds or removes a guest or an HA resource, and HA changes no setting. A guest without HA is moved by people
+    alone, and started by them or with its node.
+    """
+    if change.what == What.HA_STATE:
+        yield Cause("us" if change.subject in traces.requested else "somebody")
+    elif change.what == What.EXISTS or (change.what in (What.STARTED, What.MOVED) and not change.managed):
+        yield Cause("somebody")
+    elif change.subject.startswith(RESOURCE):
+        requested = change.subject.removeprefix(RESOURCE) in traces.requested
+        yield Cause("us" if change.item == _SET_BY_US or (change.item == "state" and requested) else "somebody")
