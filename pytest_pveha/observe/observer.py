@@ -82,6 +82,8 @@ class Observer:
         """The HA services that we asked HA to start, stop or disable. Such a request for any other is not ours."""
         self.explained: dict[Change, Cause] = {}
         """Who made the changes that other people made. The cluster soon forgets its tasks."""
+        self.warned_of: set[Change] = set()
+        """Changed settings that a test has warned of. No later test repeats that."""
         self.questions = Questions(site.clock, self.write, tell, contact)
         self.incident = Incident(site.clock)
         self.guest_answers = GuestAnswers()

@@ -15,7 +15,16 @@ from typing import Final, Literal
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.terms.guest_id import GuestId
-from pytest_pveha.terms.requests import DISK, FIREWALL, GUESTS, RESOURCE, RESOURCES, ChangeRequest
+from pytest_pveha.terms.requests import (
+    CEPH_FLAGS,
+    DISK,
+    FIREWALL,
+    GUESTS,
+    PEOPLES_SETTINGS,
+    RESOURCE,
+    RESOURCES,
+    ChangeRequest,
+)
 from pytest_pveha.terms.tasks import ASK_TO_MOVE, POWER_OFF, STOP_ALL, Task, What, task_type
 
 By = Literal["colleague", "somebody", "guest", "node", "HA", "us"]
@@ -33,6 +42,8 @@ SHUTS_DOWN: Final = 90 * SECOND
 
 _SET_BY_US: Final = "failback"
 """The only setting of an HA resource that a fault changes, besides its state."""
+_OUR_FLAG: Final = "noout"
+"""The only flag of Ceph that a fault sets."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,8 +177,8 @@ def _migrations(change: Change, tasks: Sequence[Task]) -> Iterator[Cause]:
 def _inferred(change: Change, traces: Traces) -> Iterator[Cause]:
     """Yield who made a change that leaves no trace, from what HA and we never do.
 
-    Neither adds or removes a guest or an HA resource, and HA changes no setting. A guest without HA is moved by people
-    alone, and started by them or with its node.
+    Neither adds or removes a guest or an HA resource, or edits HA's rules or the datacenter's options. A guest without
+    HA is moved by people alone, and started by them or with its node.
     """
     if change.what == What.HA_STATE:
         yield Cause("us" if change.subject in traces.requested else "somebody")
@@ -176,3 +187,7 @@ def _inferred(change: Change, traces: Traces) -> Iterator[Cause]:
     elif change.subject.startswith(RESOURCE):
         requested = change.subject.removeprefix(RESOURCE) in traces.requested
         yield Cause("us" if change.item == _SET_BY_US or (change.item == "state" and requested) else "somebody")
+    elif change.subject == CEPH_FLAGS and (_OUR_FLAG in (change.before or "")) != (_OUR_FLAG in (change.after or "")):
+        yield Cause("us")
+    elif change.subject.startswith(PEOPLES_SETTINGS):
+        yield Cause("somebody")

@@ -255,22 +255,24 @@ def test_a_wrong_inventory_is_exit_code_4(shell: Shell) -> None:
 
 
 def test_what_somebody_changed_for_good_can_be_accepted(broken: Broken) -> None:
-    """A new rule of HA keeps the site dirty until it is taken back or accepted; the fault is undone all the same."""
+    """What a fault could have left keeps the site dirty until it is taken back or accepted. A new rule doesn't."""
     embedded = attach(load(broken.inventory))
     assert embedded is not None
     clock = embedded.clock("a colleague")
     site = connect(embedded.inventory, clock)
     rule = ("node-affinity", "pin", "--resources", "vm:101", "--nodes", "pve1")
     site.nodes["pve2"].act(clock.deadline(10), "ha-manager", "rules", "add", *rule)
+    site.cluster.set_failback("vm:102", "0", clock.deadline(10))
     site.close()
     clock.close()
     code, _, err = broken.heal()
     assert code == 7
-    assert "HA rule pin: absent" in err
+    assert "HA resource vm:102" in err
+    assert "HA rule pin" not in err
     assert "`pveha heal --accept`" in err
     code, out, err = broken.heal("--accept")
     assert code == 0, err
-    assert "accepted: HA rule pin: absent" in out
+    assert "accepted: HA resource vm:102" in out
     assert broken.powered_on()
     assert broken.open() == []
 

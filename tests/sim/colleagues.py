@@ -81,6 +81,21 @@ def types_qm_set(site: Site) -> None:
     _once_a_node_is_lost(site, 5.0, act)
 
 
+@defect("Ansible adds a line to /etc/hosts on every node, and an HA rule with ha-manager")
+def runs_ansible(site: Site) -> None:
+    done: list[bool] = []
+
+    def act() -> None:
+        done.append(True)
+        site.world.add_rule("pve1", "node-affinity", "any", {"resources": "vm:101", "nodes": "pve1,pve2,pve3"})
+
+    def edited(text: str | None, node: Node, path: str) -> str | None:
+        return f"{text}10.99.0.50 wiki\n" if path == "/etc/hosts" and done else text
+
+    site.replace("file", edited)
+    _once_a_node_is_lost(site, 5.0, act)
+
+
 @defect("a colleague changes a guest in the GUI")
 def clicks(site: Site) -> None:
     def act() -> None:

@@ -5,6 +5,9 @@ from __future__ import annotations
 import pytest
 import whole_run
 
+from tests.found import subjects
+from tests.sim import colleagues
+
 SUITE = '''
 """A node loses its power, and meanwhile a colleague edits configuration."""
 
@@ -30,14 +33,21 @@ def test_beside_a_colleague(nodes, faults, run):
 
 @pytest.mark.slow
 def test_edited_guests_and_options_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The access logs say who changed what, so the test is accepted, and the next one too."""
+    """The access logs say who changed what. What left no trace warns once, and both tests are accepted."""
     with whole_run.place() as here:
         suite = here.folder / "test_colleague.py"
         suite.write_text(SUITE + SUITE.split("\n\n\n")[1].replace("test_beside", "test_again_beside") + "\n")
-        inventory = here.inventory(guests=[{"id": "vm:901", "node": "pve1", "ha": False}], boot_seconds=40)
+        guests, defects = (
+            [{"id": "vm:901", "node": "pve1", "ha": False}],
+            [colleagues.planted(here.folder, "runs_ansible")],
+        )
+        inventory = here.inventory(guests=guests, boot_seconds=40, defects=defects)
         outcome = whole_run.run(inventory, here, suites=suite)
-    tests = [test["verdict"] for test in outcome.verdict["tests"] if "colleague" in test["id"]]
-    assert tests == ["accepted"] * 2, outcome.output
+    tests = [test for test in outcome.verdict["tests"] if "colleague" in test["id"]]
+    assert [test["verdict"] for test in tests] == ["accepted"] * 2, outcome.output
+    warned = sorted(sorted(subjects(test, "unexplained-change")) for test in tests)
+    assert warned == [[], ["HA rule any", "pve1", "pve2", "pve3"]]
+    assert outcome.exit_code == 0
     assert outcome.verdict["left"]["differences"] == []
     told = "\n".join(outcome.verdict["left"]["surroundings"])
     assert "by somebody else: vm:901: memory differs (" in told

@@ -5,33 +5,56 @@ from __future__ import annotations
 from contextlib import suppress
 
 from pytest_pveha.errors import CantTell, NotMet
-from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, no, wrong, yes
 from pytest_pveha.observe.audits import invariant
 from pytest_pveha.observe.audits.scene import Scene
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import configuration, settings
-from pytest_pveha.observe.state.attribution import settings_as_left
+from pytest_pveha.observe.state.attribution import set_by_people, settings_as_left
+from pytest_pveha.terms.finding import Code, Finding, define
+from pytest_pveha.terms.requests import OPTION
 
 STARTS, PAUSE = 120.0, 5.0
 """Seconds that a node may need after its boot until all its units run; seconds between two looks until then."""
 
+NOT_RESTORED = define(
+    "setting-not-restored",
+    "a setting of HA or Ceph was not as before after the test ({subject})",
+    "Set it back to its earlier value; “ha-manager status” and “ceph status” show the present one",
+)
+LEFT_BEHIND = define(
+    "leftover",
+    "the test left something of its own on a node",
+    "Run “pveha heal”, which removes units, packet filter rules and files that have our tag",
+)
 
-@invariant("settings", "Rules, options and flags are as found", rank=5, of_proxmox=True)
+
+@invariant("settings", "Rules, options and flags are as found", NOT_RESTORED, rank=5, of_proxmox=True)
 def _settings(scene: Scene) -> Answer:
-    now = settings.of_the_cluster(scene.observer)
-    meant = settings_as_left(scene.observer, scene.found, now)
-    return _compared(scene, meant, now, "rules, options and flags as found")
+    """Changes by other people stay. Those without a request warn; ``configuration`` does that for the options."""
+    observer = scene.observer
+    now = settings.of_the_cluster(observer)
+    unexplained = [
+        change
+        for change, cause in set_by_people(observer, scene.found, now).items()
+        if cause.by == "somebody" and change not in observer.warned_of and not change.subject.startswith(OPTION)
+    ]
+    observer.warned_of.update(unexplained)
+    findings = _compared(scene, settings_as_left(observer, scene.found, now), now, NOT_RESTORED)
+    findings += [configuration.UNEXPLAINED(change.subject, settings.in_words(change)) for change in unexplained]
+    return wrong(*findings) if findings else yes("rules, options and flags as found")
 
 
-@invariant("leftovers", "Nothing of ours is left on the nodes", rank=6)
+@invariant("leftovers", "Nothing of ours is left on the nodes", LEFT_BEHIND, rank=6)
 def _leftovers(scene: Scene) -> Answer:
     """No node has anything with our tag that it did not have before the run."""
     ours, _ = settings.on_the_nodes(scene.observer, scene.observer.site.nodes.names)
-    return _compared(scene, scene.found.settings, ours, "nothing of ours on any node")
+    findings = _compared(scene, scene.found.settings, ours, LEFT_BEHIND)
+    return wrong(*findings) if findings else yes("nothing of ours on any node")
 
 
-@invariant("configuration", "What is configured is as found", rank=7)
+@invariant("configuration", "What is configured is as found", configuration.LOST, rank=7)
 def _configuration(scene: Scene) -> Answer:
     """What is configured is as found, or other people changed it.
 
@@ -54,23 +77,26 @@ def _configuration(scene: Scene) -> Answer:
 
     with suppress(NotMet, CantTell):
         wait_until(Condition("what is configured is there again", complete), STARTS, observer, every=PAUSE)
-    result = configuration.compare(observer, found, scene.found.configured_at, seen[0])
-    if result.lost:
-        return no("; ".join([*result.lost, *result.unexplained]))
-    if result.unexplained and not result.unread:
-        return no(f"{'; '.join(result.unexplained)}; no API request and no task explains it")
+    result = configuration.compare(observer, found, scene.found.configured_at, seen[0], scene.victims)
+    findings = [*result.findings]
     if unread := configuration.unread(found, seen[0]):
-        return cant_tell(f"can no longer be read: {', '.join(unread)}")
-    if result.unexplained:
-        return cant_tell(f"{'; '.join(result.unexplained)}; {', '.join(result.unread)} might say who did that")
+        findings.append(
+            configuration.LOST.unknown("a part of the configuration can no longer be read", "", ", ".join(unread))
+        )
+    if findings:
+        return wrong(*findings)
     return yes(f"as found, but for what others did: {'; '.join(result.theirs)}" if result.theirs else "as found")
 
 
-def _compared(scene: Scene, before: dict[str, str], now: dict[str, str], good: str) -> Answer:
+def _compared(scene: Scene, before: dict[str, str], now: dict[str, str], code: Code) -> list[Finding]:
+    """Return a finding for each of the present settings that differs, or can no longer be read."""
     if not before:
-        return cant_tell("the site's settings were not recorded when the run began")
-    changes = settings.changes({key: before[key] for key in now if key in before}, now, scene.observer.requested)
-    if not changes:
-        return yes(good)
-    answer = cant_tell if all(change.after == settings.UNKNOWN for change in changes) else no
-    return answer("; ".join(map(settings.in_words, changes)))
+        return [code.unknown("the site's settings were not recorded when the run began")]
+    return [
+        code.unknown("a setting can no longer be read", change.subject, settings.in_words(change))
+        if change.after == settings.UNKNOWN
+        else code(change.subject, settings.in_words(change))
+        for change in settings.changes(
+            {key: before[key] for key in now if key in before}, now, scene.observer.requested
+        )
+    ]

@@ -90,20 +90,22 @@ def moved(found: Mapping[str, str], meant: Mapping[str, str]) -> list[str]:
 
 
 def settings_as_left(observer: Observer, found: Snapshot, now: Mapping[str, str]) -> dict[str, str]:
-    """Return the settings as they must be again: as found, but for those that people changed through the API.
-
-    What was explained once is remembered.
-    """
-    changes = [
-        Change(What.CONFIGURED, key, "", found.settings.get(key), now.get(key))
-        for key in {*found.settings, *now}
-        if key.startswith(PEOPLES_SETTINGS) and now.get(key) not in (found.settings.get(key), settings.UNKNOWN)
-    ]
-    known = observer.explained
-    if found.configured_at and any(change not in known for change in changes):
-        traces = Traces(requests=read_requests(observer.site, found.configured_at)[0])
-        known |= {change: causes[0] for change in changes if (causes := who_did(change, traces))}
-    theirs = {change.subject for change in changes if change in known}
+    """Return the settings as they must be again: as found, but for those that people changed."""
+    theirs = {change.subject for change in set_by_people(observer, found, now)}
     return {key: text for key, text in found.settings.items() if key not in theirs} | {
         key: now[key] for key in theirs if key in now
     }
+
+
+def set_by_people(observer: Observer, found: Snapshot, now: Mapping[str, str]) -> dict[Change, Cause]:
+    """Return the rules, groups, options and flags that people changed. What was explained once is remembered."""
+    changes = [
+        change
+        for change in (settings.changes(found.settings, now) if found.settings else ())
+        if change.subject.startswith(PEOPLES_SETTINGS) and change.after != settings.UNKNOWN
+    ]
+    known = observer.explained
+    if new := [change for change in changes if change not in known]:
+        traces = Traces(requests=read_requests(observer.site, found.configured_at)[0] if found.configured_at else ())
+        known |= {change: cause for change in new if (cause := who_did(change, traces)[0]).by in STAYS}
+    return {change: known[change] for change in changes if change in known}

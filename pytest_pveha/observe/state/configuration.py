@@ -1,12 +1,13 @@
 """What is configured, before and after a fault: on the nodes, in the cluster's files, of Ceph's pools.
 
 A fault changes no configuration. Where something differs, the nodes' access logs and the cluster's tasks say whether
-other people changed it: that is reported, and does the run no harm.
+other people changed it: that is reported, and does the run no harm. An editor, `pct set` and Ansible leave no trace,
+so any other difference is a warning. It fails only if it came with our fault, or certainly costs data or a failover.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -14,12 +15,13 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles import configuration
 from pytest_pveha.handles.ceph import shell
-from pytest_pveha.handles.configuration import ENABLED, RUNS, SAME, USUAL
+from pytest_pveha.handles.configuration import ENABLED, MOUNTED, READ_ONLY, RUNS, SAME, USUAL
 from pytest_pveha.handles.digests import difference, showing
 from pytest_pveha.observe.ceph_map import ASK, told_by
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.state.traces import read_requests, read_tasks
 from pytest_pveha.terms.changes import SLACK, Change, Traces, who_did
+from pytest_pveha.terms.finding import Code, Finding, define
 from pytest_pveha.terms.requests import GUESTS, NODE, NODE_FILES, OPTIONS, POOL, RESOURCES
 from pytest_pveha.terms.tasks import What
 
@@ -34,6 +36,44 @@ _FILES = "files"
 
 READING = 20.0
 """Seconds for one node's state, with the cluster's files."""
+
+_APPLIED_AT_BOOT = ("/etc/network/interfaces", "/etc/default/pve-ha-manager")
+"""Files that decide a node's network and watchdog when it boots."""
+
+UNEXPLAINED = define(
+    "unexplained-change",
+    "the configuration of {subject} changed during the test, and no request or task shows who did it",
+    "Ask your colleagues, and look at configuration management and hook scripts. If it is none of their planned work, "
+    "change it back and find the script that reacts to a failure",
+    "warning",
+)
+LOST = define(
+    "lost-with-reboot",
+    "{subject} came back from the fault with {item} not as it was before",
+    "Run “journalctl -b” on {subject} to see what happened to {item}. Make the earlier state permanent, and reboot "
+    "once to confirm it",
+)
+WENT_READ_ONLY = define(
+    "mount-became-read-only",
+    "{item} on {subject} became read-only during the test",
+    "Run “journalctl -k” on {subject} to find the I/O error, check the file system, and mount it again",
+)
+POOL_WEAKENED = define(
+    "pool-weakened",
+    "the {item} of Ceph's pool {subject} was lowered from {before} to {after} during the test, which puts data at risk",
+    "Run “ceph osd pool set {subject} {item} {before}”, and find the script or person that lowered it",
+)
+GUEST_GONE = define(
+    "guest-gone",
+    "{subject} disappeared during the test, and no request or task removed it",
+    "Look for its file below /etc/pve/nodes, and restore the guest from a backup if it is gone",
+)
+OUT_OF_HA = define(
+    "taken-out-of-ha",
+    "HA no longer keeps {subject} running, and no request or task shows who changed that",
+    "Run “ha-manager config”, add or start {subject} again, and find the script that changed it. During a run, "
+    "colleagues should use the web interface for this: ha-manager leaves no trace",
+)
 
 
 def is_of_file(change: Change) -> bool:
@@ -104,6 +144,11 @@ def _resource(row: Mapping[str, str]) -> str:
     return showing(str(settings), (f"{key} {value}" for key, value in settings))
 
 
+def _is_kept_running(resource: str | None) -> bool:
+    """Return whether a text of ``_resource`` has the state ``started``, or ``enabled``, its old name."""
+    return any(str(("state", state)) in (resource or "") for state in ("started", "enabled"))
+
+
 def changes(found: Configured, now: Configured) -> list[Change]:
     """Return the items that differ. Parts that weren't read both times aren't compared (see ``unread``).
 
@@ -131,17 +176,17 @@ def changes(found: Configured, now: Configured) -> list[Change]:
 
 
 def for_next_test(found: Configured, now: Configured) -> dict[str, dict[str, str]]:
-    """Return what the next test must leave as it was: as it is now, but with everything that was lost.
+    """Return what the next test must leave as it was: as it is now, or as found where it can't be read.
 
-    So a change that nobody explained spoils the test in which it was seen, and no later one.
+    So a change is reported by the test in which it was seen, and by no later one.
     """
     merged = {part: dict(items) for part, items in {**now, **found}.items()}
     for change in changes(found, now):
-        if change.after is not None and not is_loss(change):
+        if change.after is not None:
             merged[change.subject][change.item] = change.after
         elif change.subject.startswith(GUESTS) and not change.item:
             del merged[change.subject]
-        elif not is_loss(change):
+        else:
             del merged[change.subject][change.item]
     return merged
 
@@ -176,33 +221,78 @@ def by_whom(observer: Observer, since: float, differing: Iterable[Change]) -> tu
 
 @dataclass(frozen=True, slots=True)
 class ConfigurationChanges:
-    """What differs from how the site was found, in words."""
+    """What differs from how the site was found."""
 
+    findings: tuple[Finding, ...] = ()
+    """What nobody is known to have done, failures first."""
     lost: tuple[str, ...] = ()
-    """Worse than before, and nobody is known to have done it."""
+    """Of that, in words, what nodes and pools have lost for certain."""
     unexplained: tuple[str, ...] = ()
-    """Different, and nobody is known to have done it."""
+    """The rest of that, in words."""
     theirs: tuple[str, ...] = ()
     """What other people did, with their names; and what is new or better."""
-    unread: tuple[str, ...] = ()
-    """Logs that might have explained more."""
 
 
-def compare(observer: Observer, found: Configured, since: float, now: Configured) -> ConfigurationChanges:
-    """Compare what is configured with how it was found at that time (epoch s of our clock)."""
+def compare(
+    observer: Observer, found: Configured, since: float, now: Configured, hit: Collection[str] = ()
+) -> ConfigurationChanges:
+    """Compare what is configured with how it was found at that time (epoch s of our clock).
+
+    Args:
+        hit: the nodes that our faults took down meanwhile.
+    """
     differing = changes(found, now)
     makers, unread = by_whom(observer, since, differing)
     rest = [change for change in differing if change not in makers]
-    lost = [change for change in rest if is_loss(change)]
-    open_questions = [change for change in rest if is_of_file(change)]
-    theirs = [f"{in_words(change)} ({who})" for change, who in makers.items()]
-    better = [in_words(change) for change in rest if change not in lost and change not in open_questions]
+    on_others = {one.item for one in rest if one.subject.startswith(NODE) and _name(one) not in hit}
+    findings = {
+        change: _finding(change, _code(change, hit, on_others), unread)
+        for change in rest
+        if is_loss(change) or is_of_file(change)
+    }
+    lost = [change for change, finding in findings.items() if finding.counts and not is_of_file(change)]
     return ConfigurationChanges(
-        tuple(in_words(change) for change in lost),
-        tuple(in_words(change) for change in open_questions),
-        (*theirs, *better),
-        tuple(unread),
+        tuple(sorted(findings.values(), key=lambda finding: not finding.counts)),
+        tuple(map(in_words, lost)),
+        tuple(in_words(change) for change in findings if change not in lost),
+        (
+            *(f"{in_words(change)} ({who})" for change, who in makers.items()),
+            *(in_words(change) for change in rest if change not in findings),
+        ),
     )
+
+
+def _code(change: Change, hit: Collection[str], on_others: Collection[str]) -> Code:
+    """Return what a change that nobody is known to have made means.
+
+    Args:
+        on_others: the items that also changed on nodes that no fault hit, as they do in a rollout.
+    """
+    if change.subject.startswith(NODE):
+        if _name(change) in hit and (is_loss(change) or change.item in {*_APPLIED_AT_BOOT}.difference(on_others)):
+            return LOST
+        return WENT_READ_ONLY if (change.before, change.after) == (MOUNTED, READ_ONLY) else UNEXPLAINED
+    if change.subject.startswith(POOL):
+        return UNEXPLAINED if change.after is None or change.item == _RULE else POOL_WEAKENED
+    if change.subject == RESOURCES:
+        return OUT_OF_HA if _is_kept_running(change.before) and not _is_kept_running(change.after) else UNEXPLAINED
+    return GUEST_GONE if change.subject.startswith(GUESTS) and not change.item else UNEXPLAINED
+
+
+def _finding(change: Change, code: Code, unread: Sequence[str]) -> Finding:
+    """Return the finding. A change in a file fails only if all logs were read, because a request may have made it."""
+    subject, words = _name(change), in_words(change)
+    if code.level == "fail" and unread and is_of_file(change):
+        headline = f"we can't tell who changed {subject}, because {', '.join(unread)} can't be read"
+        return code.unknown(headline, subject, words, item=change.item)
+    if code is POOL_WEAKENED:
+        return code(subject, item=change.item, before=change.before, after=change.after)
+    return code(subject, words, item=change.item)
+
+
+def _name(change: Change) -> str:
+    """Return the name of the node, pool, guest or file that changed."""
+    return change.item if change.subject == RESOURCES else change.subject.removeprefix(NODE).removeprefix(POOL)
 
 
 def present(observer: Observer) -> float:

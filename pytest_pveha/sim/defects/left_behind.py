@@ -20,6 +20,7 @@ _POWER_LOSS = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[othe
     "its root disk lost the last writes, or was restored from an image",
     caught_by=_TEST,
     verdict="rejected",
+    finds="lost-with-reboot",
 )
 def old_corosync_conf(site: Site) -> None:
     def older(text: str | None, node: Node, path: str) -> str | None:
@@ -45,6 +46,7 @@ def full_disk_after_boot(site: Site) -> None:
     "somebody's script lowers min_size to keep guests running, and nobody raises it again",
     caught_by=_TEST,
     verdict="rejected",
+    finds="pool-weakened",
 )
 def min_size_stays_at_one(site: Site) -> None:
     def lower(node: Node, master: Node) -> None:
@@ -59,6 +61,7 @@ def min_size_stays_at_one(site: Site) -> None:
     "the disk has `nofail` there and was not found in time, so the boot went on without it",
     caught_by=_TEST,
     verdict="rejected",
+    finds="lost-with-reboot",
 )
 def disk_not_mounted_after_boot(site: Site) -> None:
     def listed(text: str | None, node: Node, path: str) -> str | None:
@@ -75,7 +78,8 @@ def disk_not_mounted_after_boot(site: Site) -> None:
     "a guest that was recovered has half of its memory",
     "a hook script makes guests smaller to fit them on the nodes that are left",
     caught_by=_TEST,
-    verdict="rejected",
+    verdict="accepted",
+    finds="unexplained-change",
 )
 def recovered_with_half_the_memory(site: Site) -> None:
     halved: set[int] = set()
@@ -92,6 +96,7 @@ def recovered_with_half_the_memory(site: Site) -> None:
     "the daemon failed once while the cluster was not quorate, and nothing restarts it",
     caught_by=_TEST,
     verdict="rejected",
+    finds="lost-with-reboot",
 )
 def scheduler_stays_down(site: Site) -> None:
     def stop(node: Node) -> None:
@@ -104,7 +109,8 @@ def scheduler_stays_down(site: Site) -> None:
     "after a node was lost, the first storage is switched off in storage.cfg",
     "a failover script disables what it thinks is broken",
     caught_by=_TEST,
-    verdict="rejected",
+    verdict="accepted",
+    finds="unexplained-change",
 )
 def storage_left_disabled(site: Site) -> None:
     def disabled(text: str | None, node: Node, path: str) -> str | None:
@@ -120,8 +126,8 @@ def storage_left_disabled(site: Site) -> None:
     "after a fence, HA no longer restarts the last guest that it manages",
     "a script sets `max_restart` to 0 to calm the cluster, and nobody sets it back",
     caught_by=_POWER_LOSS,
-    verdict="rejected",
-    finds="configuration",
+    verdict="accepted",
+    finds="unexplained-change",
     naming=("max_restart",),
     long=True,
 )
@@ -220,7 +226,7 @@ def older_version_after_boot(site: Site) -> None:
     "a configuration management writes its outdated template at each boot",
     caught_by=_POWER_LOSS,
     verdict="rejected",
-    finds="configuration",
+    finds="lost-with-reboot",
     naming=("/etc/network/interfaces",),
     long=True,
 )

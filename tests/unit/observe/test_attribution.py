@@ -13,7 +13,7 @@ from pytest_pveha.handles.cluster import RecentTask
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import attribution, traces
-from pytest_pveha.observe.state.attribution import as_people_left_it, moved, settings_as_left
+from pytest_pveha.observe.state.attribution import as_people_left_it, moved, set_by_people, settings_as_left
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.terms.requests import ChangeRequest
 
@@ -100,20 +100,29 @@ def test_a_guest_that_powered_itself_off_stays_off(tasks: list[str], stays: bool
 
 
 @pytest.mark.parametrize(
-    ("key", "path", "stays"),
+    ("key", "value", "path", "by"),
     [
-        ("datacenter option max_workers", "/cluster/options", True),
-        ("datacenter option max_workers", "/cluster/firewall/options", False),
-        ("HA rule home", "/cluster/ha/rules/home", True),
-        ("HA rule home", "/cluster/ha/resources/vm:101", False),
-        ("HA rule home", "/cluster/ha/rules/other", False),
-        ("HA rule home", "/cluster/ha/rules", False),
-        ("Ceph flags", "/cluster/ceph/flags", True),
-        ("in maintenance", "/cluster/options", False),
+        ("datacenter option max_workers", "2", "/cluster/options", "colleague"),
+        ("datacenter option max_workers", "2", "/cluster/firewall/options", "somebody"),
+        ("datacenter option max_workers", "unknown", "/cluster/options", None),
+        ("HA rule home", "new", "/cluster/ha/rules/home", "colleague"),
+        ("HA rule home", "new", "/cluster/ha/resources/vm:101", "somebody"),
+        ("HA rule home", "new", "/cluster/ha/rules/other", "somebody"),
+        ("HA rule home", "new", "/cluster/ha/rules", "somebody"),
+        ("Ceph flags", "noout", "/cluster/ceph/flags", "colleague"),
+        ("Ceph flags", "noscrub", "", "somebody"),
+        ("Ceph flags", "noout, noscrub", "", None),
+        ("in maintenance", "n1", "/cluster/options", None),
     ],
 )
-def test_a_request_says_whose_setting_it_is(key: str, path: str, stays: bool, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Without one, the setting must be as it was found."""
-    found, now = replace(FOUND, settings={key: "old"}, configured_at=1.0), {key: "new"}
+def test_a_setting_stays_unless_a_fault_may_have_left_it(key, value, path, by, monkeypatch) -> None:
+    """A request names who changed it."""
+    found, now = replace(FOUND, settings={key: "old"}, configured_at=1.0), {key: value}
     monkeypatch.setattr(attribution, "read_requests", lambda site, since: ([ChangeRequest("eve@pam", 2.0, path)], []))
-    assert settings_as_left(SimpleNamespace(site=None, explained={}), found, now) == {key: "new" if stays else "old"}
+    assert [cause.by for cause in set_by_people(observer(), found, now).values()] == ([by] if by else [])
+    assert settings_as_left(observer(), found, now) == {key: value if by else "old"}
+
+
+def test_rules_that_cannot_be_read_were_not_removed() -> None:
+    found = replace(FOUND, settings={"HA rules": "read", "HA rule home": "old"})
+    assert settings_as_left(observer(), found, {"HA rules": "unknown"}) == found.settings

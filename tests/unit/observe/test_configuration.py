@@ -142,13 +142,11 @@ def test_what_is_worse(part: str, now: dict[str, str | None], loss: bool) -> Non
 
 
 def test_a_change_is_held_against_one_test() -> None:
-    """The next one begins with the site as it is, but for what was lost."""
+    """The next one begins with the site as it is. A node that can't be read stays as it was found."""
     now = {**FOUND, "vm:101": {"memory": "x"}, "pool rbd": {}, "node n1": {files.COROSYNC: SAME, "cron.service": RUNS}}
-    del now["storage.cfg"]
-    left = changes(configuration.for_next_test(FOUND, now), now)
-    assert {(change.subject, change.item) for change in left} == {
-        ("node n1", "/srv"), ("pool rbd", "size"), ("pool rbd", "min_size"), ("pool rbd", "crush_rule"),
-    }  # fmt: skip
+    del now["storage.cfg"], now["node n2"]
+    left = configuration.for_next_test(FOUND, now)
+    assert (changes(left, now), left["node n2"]) == ([], FOUND["node n2"])
 
 
 def test_a_guest_that_is_gone_is_a_change_and_a_new_one_is_none() -> None:
@@ -173,7 +171,7 @@ def observer(writes: list[ChangeRequest], tasks: list[RecentTask], monkeypatch: 
     cluster = SimpleNamespace(proxmox=True, recent_tasks=lambda since, deadline: tuple(tasks))
     site = SimpleNamespace(cluster=cluster, clock=LiveClock(), nodes=[SimpleNamespace(name="n1")])
     monkeypatch.setattr(files, "writes", lambda node, since, deadline: writes)
-    return cast("Observer", SimpleNamespace(site=site, explained={}, requested=set()))
+    return cast("Observer", SimpleNamespace(site=site, explained={}, requested=set(), warned_of=set()))
 
 
 @pytest.mark.parametrize(
@@ -294,30 +292,98 @@ def test_only_what_was_typed_is_explained(
 def test_what_others_did_is_reported_with_their_names(monkeypatch: pytest.MonkeyPatch) -> None:
     """What nobody did is either a loss, or unexplained."""
     there = observer([ChangeRequest("eve@pam", 10.0, "/storage/vault")], [], monkeypatch)
-    now = {**FOUND, "storage.cfg": {"nfs: vault": "x"}, "vm:101": {"memory": "x", "scsi0": "b"}, "pool rbd": {}}
-    result = compare(there, FOUND, 5.0, now)
+    now = {**FOUND, "storage.cfg": {"nfs: vault": "x"}, "vm:101": {"memory": "x", "scsi0": "b"}}
+    result = compare(there, FOUND, 5.0, now | {"pool rbd": {**FOUND["pool rbd"], "size": "2"}})
     assert result.theirs == ("storage.cfg: nfs: vault differs (eve@pam)",)
     assert result.unexplained == ("vm:101: memory differs",)
-    assert result.lost == tuple(f"pool rbd: {was} → none" for was in ("crush_rule: 0", "min_size: 2", "size: 3"))
+    assert result.lost == ("pool rbd: size: 3 → 2",)
 
 
-@pytest.mark.parametrize(("readable", "verdict"), [(True, "no"), (False, "cant_tell")])
-def test_a_change_that_nobody_made_is_harm_if_all_logs_were_read(readable, verdict, monkeypatch) -> None:
-    """The log of a node that doesn't answer may have the request."""
+INTERFACES, WARNS = "/etc/network/interfaces", "unexplained-change"
+STARTED, STOPPED = (str([("state", state)]) for state in ("started", "stopped"))
+SITE = FOUND | {
+    "node n1": {**FOUND["node n1"], INTERFACES: "a", "/etc/hosts": "a"},
+    "node n2": {**FOUND["node n1"], INTERFACES: "a"},
+    "HA resources": {"vm:101": STARTED, "vm:102": STOPPED},
+}
+
+
+def audited(edits: dict[str, Any], monkeypatch: pytest.MonkeyPatch, *, logs: bool = True) -> list[tuple[str, ...]]:
+    """Code, level and subject of what the audit finds after a fault on n1. None removes a part or an item."""
     there = observer([], [], monkeypatch)
     there.site.nodes = Nodes([SimpleNamespace(name="n1")])
+    now = {
+        part: {item: state for item, state in (items | edits.get(part, {})).items() if state is not None}
+        for part, items in SITE.items()
+        if edits.get(part, {}) is not None
+    }
 
     def writes(node, since, deadline):
-        if not readable:
+        if not logs:
             raise Unreachable("n1 is silent")
         return []
 
     monkeypatch.setattr(files, "writes", writes)
-    monkeypatch.setattr(
-        configuration, "read", lambda observer, names: {**FOUND, "vm:101": {**FOUND["vm:101"], "x": "1"}}
-    )
+    monkeypatch.setattr(configuration, "read", lambda observer, names: now)
     monkeypatch.setattr(as_found, "wait_until", lambda condition, within, observer, every: condition.ask(observer))
-    (audit,) = (audit for audit in audits.CLUSTER if audit.name == "configuration")
-    answer = audit.ask(SimpleNamespace(found=SimpleNamespace(configuration=FOUND, configured_at=5.0), observer=there))
-    assert answer.verdict == verdict
-    assert answer.saw.startswith("vm:101: x is new")
+    found = SimpleNamespace(configuration=SITE, configured_at=5.0)
+    return ask("configuration", SimpleNamespace(found=found, observer=there, victims={"n1"}))
+
+
+def ask(name: str, scene: SimpleNamespace) -> list[tuple[str, ...]]:
+    (audit,) = (audit for audit in audits.CLUSTER if audit.name == name)
+    return [(found.code, found.level, found.subject) for found in audit.ask(scene).findings]
+
+
+@pytest.mark.parametrize(
+    ("part", "items", "code", "subject"),
+    [
+        ("node n1", {"/etc/hosts": "b"}, WARNS, "n1"),
+        ("node n1", {INTERFACES: "b"}, "lost-with-reboot", "n1"),
+        ("node n2", {INTERFACES: "b"}, WARNS, "n2"),
+        ("node n1", {"cron.service": files.ENABLED}, "lost-with-reboot", "n1"),
+        ("node n2", {"cron.service": None}, WARNS, "n2"),
+        ("node n1", {"/srv": None}, "lost-with-reboot", "n1"),
+        ("node n2", {"/srv": files.READ_ONLY}, "mount-became-read-only", "n2"),
+        ("pool rbd", {"min_size": "1"}, "pool-weakened", "rbd"),
+        ("pool rbd", {"crush_rule": "1"}, WARNS, "rbd"),
+        ("vm:101", {"memory": "x"}, WARNS, "vm:101"),
+        ("vm:101", None, "guest-gone", "vm:101"),
+        ("HA resources", {"vm:101": STOPPED}, "taken-out-of-ha", "vm:101"),
+        ("HA resources", {"vm:101": None}, "taken-out-of-ha", "vm:101"),
+        ("HA resources", {"vm:101": str([("max_restart", "0"), ("state", "started")])}, WARNS, "vm:101"),
+        ("HA resources", {"vm:102": None}, WARNS, "vm:102"),
+        ("storage.cfg", {"nfs: vault": "x"}, WARNS, "storage.cfg"),
+    ],
+)
+def test_an_unexplained_change_only_warns_unless_it_is_a_certain_loss(part, items, code, subject, monkeypatch) -> None:
+    assert audited({part: items}, monkeypatch) == [(code, "warning" if code == WARNS else "fail", subject)]
+
+
+def test_a_rollout_also_reaches_the_node_that_rebooted(monkeypatch) -> None:
+    found = audited({"node n1": {INTERFACES: "b"}, "node n2": {INTERFACES: "b"}}, monkeypatch)
+    assert found == [(WARNS, "warning", "n1"), (WARNS, "warning", "n2")]
+
+
+def test_what_a_request_may_explain_fails_only_if_all_logs_were_read(monkeypatch) -> None:
+    """A warning stays a warning."""
+    found = audited({"HA resources": {"vm:101": None}, "vm:101": {"memory": "x"}}, monkeypatch, logs=False)
+    assert found == [("taken-out-of-ha", "unknown", "vm:101"), (WARNS, "warning", "vm:101")]
+
+
+def test_a_warning_does_not_hide_that_a_node_cannot_be_read(monkeypatch) -> None:
+    found = audited({"node n2": None, "vm:101": {"memory": "x"}}, monkeypatch)
+    assert [level for _, level, _ in found] == ["warning", "unknown"]
+
+
+def test_a_rule_that_somebody_typed_warns_once(monkeypatch) -> None:
+    """What a fault may have left still fails, and what can't be read is unknown."""
+    before = {"HA rules": "read", "Ceph flags": "nothing", "HA armed": "yes"}
+    now = before | {"HA rule pin": "nodes=n1"}
+    monkeypatch.setattr(as_found.settings, "of_the_cluster", lambda observer: now)
+    found = SimpleNamespace(settings=before, configured_at=5.0)
+    scene = SimpleNamespace(found=found, observer=observer([], [], monkeypatch))
+    assert ask("settings", scene) == [(WARNS, "warning", "HA rule pin")]
+    assert ask("settings", scene) == []
+    now |= {"Ceph flags": "noout", "HA armed": "unknown"}
+    assert [row[1:] for row in ask("settings", scene)] == [("fail", "Ceph flags"), ("unknown", "HA armed")]
