@@ -33,15 +33,12 @@ from pytest_pveha.observe.condition import ask, wait_until
 from pytest_pveha.observe.ha import all_known, nobody_moves
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.questions import Contact, Terminal
-from pytest_pveha.observe.state import configuration, software
+from pytest_pveha.observe.state import at_the_end, configuration, software
 from pytest_pveha.observe.state.addresses import Addresses
-from pytest_pveha.observe.state.attribution import as_people_left_it, moved, settings_as_left
-from pytest_pveha.observe.state.settings import changed
 from pytest_pveha.observe.state.snapshot import (
     Snapshot,
     by_others,
     differences,
-    surroundings,
     take,
     take_with_retries,
     with_settings,
@@ -435,23 +432,16 @@ class Run:
             in_order = self._as_before is not None and exit_reason == "finished" and not self.over
             ready, news = self._as_before.checks.at_the_end(patient=in_order) if self._as_before else (yes(""), yes(""))
             left = with_settings(self.observer, take_with_retries(self.observer))
-            requested = self.observer.requested
-            meant = as_people_left_it(self.observer, self.found, left)
-            meant = replace(meant, settings=settings_as_left(self.observer, self.found, left.settings))
+            compared = at_the_end.compare(self.observer, self.found, left)
             rows = {
-                "differences": differences(meant, left, requested),
-                "surroundings": surroundings(self.found, left, requested),
+                "differences": [*compared.differences, *[ready.saw] * (ready.verdict == "no")],
+                "surroundings": [
+                    *(f"{BY_OTHERS}{row}" for row in compared.by_others),
+                    *compared.unexplained,
+                    *(self._addresses.changes if self._addresses else ()),
+                ],
+                "by_others": compared.by_others,
             }
-            rows["surroundings"] += [f"{BY_OTHERS}guest {row}" for row in moved(self.found.guests, meant.guests)]
-            rows["surroundings"] += [f"{BY_OTHERS}{row}" for row in changed(self.found.settings, meant.settings)]
-            configured = configuration.compare(
-                self.observer, self.found.configuration, self.found.configured_at, left.configuration
-            )
-            rows["differences"] += configured.lost
-            rows["surroundings"] += [f"{BY_OTHERS}{row}" for row in configured.theirs]
-            rows["surroundings"] += configured.unexplained
-            rows["surroundings"] += self._addresses.changes if self._addresses else []
-            rows["differences"] += [ready.saw] * (ready.verdict == "no")
             judged = {"ready": news.to_json(NOT_AS_READY, "")} if in_order else {}
             journal.write("snapshot", {"as": "left", "site": left.to_json(), **rows, **judged})
         times: dict[str, Any] = {"waited": self.observer.waited, "watched": self.observer.watched}

@@ -84,11 +84,6 @@ def _ruled_anew(observer: Observer, found: Snapshot) -> set[str]:
     return settings.placed_otherwise(found.settings, settings_as_left(observer, found, now), now)
 
 
-def moved(found: Mapping[str, str], meant: Mapping[str, str]) -> list[str]:
-    """Return which guests people left elsewhere or stopped, in words."""
-    return [f"{sid}: {was} → {meant[sid]}" for sid, was in sorted(found.items()) if meant[sid] != was]
-
-
 def settings_as_left(observer: Observer, found: Snapshot, now: Mapping[str, str]) -> dict[str, str]:
     """Return the settings as they must be again: as found, but for those that people changed."""
     theirs = {change.subject for change in set_by_people(observer, found, now)}

@@ -16,10 +16,8 @@ from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.state import configuration, settings
 from pytest_pveha.observe.storages import at_hand
-from pytest_pveha.record.journal import BY_OTHERS
 from pytest_pveha.terms.changes import STAYS, Change, Traces, done_by, who_did
 from pytest_pveha.terms.placement import Placement
-from pytest_pveha.terms.requests import RESOURCE
 from pytest_pveha.terms.tasks import What
 
 RETRY_FOR = 60.0
@@ -244,23 +242,3 @@ def lost_storages(found: Mapping[str, list[str] | None], now: Mapping[str, list[
         word = "unknown" if has is None else "not active"
         rows += [f"storage {name} on {node}: active → {word}" for name in had or () if name not in (has or ())]
     return rows
-
-
-def surroundings(found: Snapshot, now: Snapshot, requested: Collection[str] = ()) -> list[str]:
-    """Return, for the report, what others did, what else has changed on the nodes, and what could not be compared."""
-    theirs = [f"{BY_OTHERS}{row}" for row in _theirs(found, now, requested)]
-    if not found.surroundings or not now.surroundings:
-        return theirs
-    unread = sorted(key for key, value in found.surroundings.items() if value == settings.UNKNOWN)
-    unknown = [f"not compared, since it could not be read at first: {', '.join(unread)}"] if unread else []
-    return [*theirs, *settings.changed(found.surroundings, now.surroundings), *unknown]
-
-
-def _theirs(found: Snapshot, now: Snapshot, requested: Collection[str]) -> list[str]:
-    """Return what others did. Where all settings of a resource were read, its state is not listed by itself."""
-    changes = by_others(found, now, requested)
-    if found.settings and now.settings:
-        changes = [change for change in changes if change.what != What.HA_STATE]
-        changes += settings.by_others(found.settings, now.settings, requested)
-    names = {What.HA_STATE: RESOURCE, What.CONFIGURED: ""}
-    return [settings.in_words(replace(one, subject=names.get(one.what, "guest ") + one.subject)) for one in changes]

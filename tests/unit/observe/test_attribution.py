@@ -13,7 +13,8 @@ from pytest_pveha.handles.cluster import RecentTask
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import attribution, traces
-from pytest_pveha.observe.state.attribution import as_people_left_it, moved, set_by_people, settings_as_left
+from pytest_pveha.observe.state.at_the_end import moved
+from pytest_pveha.observe.state.attribution import as_people_left_it, set_by_people, settings_as_left
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.terms.requests import ChangeRequest
 
@@ -72,7 +73,7 @@ def test_a_task_says_whose_work_it_is(sid: str, now: str, service: str, tasks: l
     there = replace(FOUND, guests={**FOUND.guests, sid: now}, services=services)
     watching = observer(*tasks)
     meant = as_people_left_it(watching, FOUND, there)
-    assert moved(FOUND.guests, meant.guests) == ([f"{sid}: running@n1 → {now}"] if stays else [])
+    assert moved(FOUND, meant) == ([f"{sid}: running@n1 → {now}"] if stays else [])
     assert (meant.services == there.services) is (stays or not service)
     watching.site.cluster.recent_tasks = lambda since, deadline: ()  # type: ignore[method-assign]
     assert as_people_left_it(watching, FOUND, there) == meant, "the cluster forgets its tasks"

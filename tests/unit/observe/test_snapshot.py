@@ -13,8 +13,9 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError, Unreachable
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import snapshot
+from pytest_pveha.observe.state.at_the_end import surroundings, without_trace
 from pytest_pveha.observe.state.settings import changed
-from pytest_pveha.observe.state.snapshot import Snapshot, differences, surroundings, take_with_retries
+from pytest_pveha.observe.state.snapshot import Snapshot, differences, take_with_retries
 from tests.unit.observe.test_guests import Passing
 
 FOUND = Snapshot(
@@ -217,7 +218,7 @@ def test_what_other_people_do_is_told_and_is_no_damage(now: dict[str, Any], told
     """They add, change and remove guests and HA resources while a run is on the site: that makes it not dirty."""
     left = replace(LIVING, **now)
     assert differences(LIVING, left) == []
-    assert f"by somebody else: {told}" in surroundings(LIVING, left)
+    assert told in without_trace(LIVING, left)
 
 
 @pytest.mark.parametrize(

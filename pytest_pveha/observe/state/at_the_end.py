@@ -1,0 +1,68 @@
+"""How a run leaves the site, compared with how it found it. This is for the report, and decides no verdict."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import dataclass, replace
+
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.state import configuration, settings, snapshot
+from pytest_pveha.observe.state.attribution import as_people_left_it, settings_as_left
+from pytest_pveha.observe.state.snapshot import Snapshot
+from pytest_pveha.terms.requests import RESOURCE
+from pytest_pveha.terms.tasks import What
+
+
+@dataclass(frozen=True, slots=True)
+class Comparison:
+    """What isn't as found, in words."""
+
+    differences: list[str]
+    """What the run should have restored, or has cost the site."""
+    by_others: list[str]
+    """What other people changed."""
+    unexplained: list[str]
+    """What else has changed, and what could not be compared."""
+
+
+def compare(observer: Observer, found: Snapshot, left: Snapshot) -> Comparison:
+    """Compare two snapshots that have their settings. Asks the site who made the changes."""
+    meant = as_people_left_it(observer, found, left)
+    meant = replace(meant, settings=settings_as_left(observer, found, left.settings))
+    rebooted = {node for node, boot_id in left.boot_ids.items() if found.boot_ids.get(node) != boot_id}
+    configured = configuration.compare(observer, found.configuration, found.configured_at, left.configuration, rebooted)
+    return Comparison(
+        [*snapshot.differences(meant, left, observer.requested), *configured.lost],
+        [
+            *without_trace(found, left, observer.requested),
+            *(f"guest {row}" for row in moved(found, meant)),
+            *settings.changed(found.settings, meant.settings),
+            *configured.theirs,
+        ],
+        [*surroundings(found, left), *configured.unexplained],
+    )
+
+
+def moved(found: Snapshot, meant: Snapshot) -> list[str]:
+    """Return which guests people left elsewhere, stopped or paused."""
+    places = ((sid, was, meant.guests[sid]) for sid, was in sorted(found.guests.items()))
+    return [f"{sid}: {was} → {is_}" for sid, was, is_ in places if was != is_]
+
+
+def without_trace(found: Snapshot, now: Snapshot, requested: Collection[str] = ()) -> list[str]:
+    """Return the changes that only people make. A resource whose settings were read isn't listed for its state, too."""
+    changes = snapshot.by_others(found, now, requested)
+    if found.settings and now.settings:
+        changes = [change for change in changes if change.what != What.HA_STATE]
+        changes += settings.by_others(found.settings, now.settings, requested)
+    names = {What.HA_STATE: RESOURCE, What.CONFIGURED: ""}
+    return [settings.in_words(replace(one, subject=names.get(one.what, "guest ") + one.subject)) for one in changes]
+
+
+def surroundings(found: Snapshot, now: Snapshot) -> list[str]:
+    """Return what else has changed on the nodes, and what could not be compared."""
+    if not found.surroundings or not now.surroundings:
+        return []
+    unread = sorted(key for key, value in found.surroundings.items() if value == settings.UNKNOWN)
+    unknown = [f"not compared, since it could not be read at first: {', '.join(unread)}"] if unread else []
+    return [*settings.changed(found.surroundings, now.surroundings), *unknown]
