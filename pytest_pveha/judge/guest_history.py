@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
@@ -13,6 +12,8 @@ from pytest_pveha.judge.measured import seconds_down
 from pytest_pveha.judge.outages import LASTING, NOTICED, asked_by, outages, readdressed, timing_probes
 from pytest_pveha.judge.records import SECOND, TestFacts
 from pytest_pveha.record.kinds import NEVER, Seen
+from pytest_pveha.terms.changes import OTHERS, Cause, Change, Traces, who_did
+from pytest_pveha.terms.tasks import Task, What
 
 MOVING: Final = ("migrate", "relocate")
 """States in which HA moves a service. Meanwhile a VM has a process on both nodes."""
@@ -22,19 +23,6 @@ ASKED_FOR: Final = (*MOVING, "request_stop", "stopped", "request_start", "reques
 
 SOON: Final = 120 * SECOND
 """What happens to a guest within this time (ns) after a move or a heal is taken for a part of it."""
-
-BY_PEOPLE: Final = r"(qm|vz)(reboot|reset|suspend|pause|rollback|snapshot|restore|destroy)|vzdump|stopall|poweroff"
-"""Types of tasks that may end or hold up a guest's process, and that HA never begins (qemu-server, pve-container).
-``poweroff`` is no task of the cluster: the guest powered itself off."""
-
-MIGRATING: Final = r"(qm?|vz)migrate"
-"""Types of tasks that move a guest."""
-
-STOPPING: Final = rf"(qm|vz)(stop|shutdown)|{MIGRATING}|{BY_PEOPLE}"
-"""All types of tasks that may end or hold up a guest's process."""
-
-STARTING: Final = r"vz(start|migrate|restore)"
-"""Types of tasks that start a container. If it reboots from inside, systemd starts it without any."""
 
 OFTEN: Final = 3
 """So many outages of a second or more count as one, however short they are. Lost packets are shorter."""
@@ -112,7 +100,7 @@ def outsiders(test: TestFacts, sid: str) -> Iterator[tuple[str, set[str]]]:
         parties = {state.partition("@")[2] for seen in changed for state in (seen.old, seen.new) if state}
         if (
             len(parties) != 2
-            or sum(touches(task, [(move[0] - SOON, move[1])]) for task in tasks(test, sid, MIGRATING)) > 1
+            or sum(touches(task, [(move[0] - SOON, move[1])]) for task in tasks(test, sid, What.MOVED)) > 1
         ):
             continue
         signs = [*(seen for seen in test.told(f"runs/{sid}@") if seen.old == "gone"), *unseen_ends(test, sid)]
@@ -128,15 +116,47 @@ def departures(test: TestFacts, sid: str) -> int:
     return sum(old != new and bool(test.told(f"runs/{sid}@{old}")) for old, new in steps)
 
 
-def tasks(test: TestFacts, sid: str, types: str) -> list[Span]:
-    """Return when such tasks worked on the guest. One that ended its process lasts until the next process begins.
+def causes(test: TestFacts, sid: str, what: What) -> list[tuple[Cause, Task]]:
+    """Return the test's tasks that may have done that to the guest, or to any if ``sid`` is empty, and whose they are.
+
+    A guest that the scene doesn't know may be under HA.
+    """
+    change = Change(what, sid, managed=sid not in test.scene.guests or test.scene.guest(sid).ha)
+    traces = Traces([Task(task.type, task.id, task.node, task.begin, task.end) for task in test.tasks or ()])
+    return [(cause, cause.task) for cause in who_did(change, traces) if cause.task]
+
+
+def tasks(test: TestFacts, sid: str, what: What) -> list[Span]:
+    """Return when anybody's tasks did that to the guest, without those that only asked HA."""
+    return _spans(test, sid, [task for cause, task in causes(test, sid, what) if not cause.asked_ha])
+
+
+def held_up_by_others(test: TestFacts, sid: str) -> list[Span]:
+    """Return when tasks that aren't HA's ended or held up the guest's process, or the guest powered itself off."""
+    return _spans(test, sid, _of_others(test, sid))
+
+
+def others_at_work(test: TestFacts) -> bool:
+    """Return whether such a task ran for any guest."""
+    return bool(_of_others(test, ""))
+
+
+def requested_moves(test: TestFacts, sid: str) -> list[Span]:
+    """Return when colleagues asked HA to move the guest."""
+    return _spans(test, sid, [task for cause, task in causes(test, sid, What.MOVED) if cause.asked_ha])
+
+
+def _of_others(test: TestFacts, sid: str) -> list[Task]:
+    return [task for cause, task in causes(test, sid, What.INTERRUPTED) if cause.by in OTHERS and not cause.asked_ha]
+
+
+def _spans(test: TestFacts, sid: str, some: Sequence[Task]) -> list[Span]:
+    """Return when the tasks worked on the guest. One that ended its process lasts until the next process begins.
 
     A task for several guests, such as a backup job, names none. It works on the guests of its own node.
     """
     spans = []
-    for task in test.tasks or ():
-        if task.id not in ("", sid.partition(":")[2]) or not re.fullmatch(types, task.type):
-            continue
+    for task in some:
         span, here = (task.begin, task.end), f"runs/{sid}@{task.node}"
         stays = spells_of(test, here, "running", NEVER)
         if task.id or not task.node or touches(span, [stay.possibly for stay in stays]):
@@ -148,12 +168,12 @@ def tasks(test: TestFacts, sid: str, types: str) -> list[Span]:
 
 def asked_for(test: TestFacts, sid: str) -> list[Span]:
     """Return when HA or a task stopped, started, moved or held up the guest on request."""
-    return [*moves(test, sid, ASKED_FOR), *tasks(test, sid, STOPPING)]
+    return [*moves(test, sid, ASKED_FOR), *tasks(test, sid, What.INTERRUPTED)]
 
 
 def live_migrations(test: TestFacts, sid: str) -> list[Span]:
     """Return when HA was surely migrating the VM alive, and not for a colleague."""
-    by_people = [*tasks(test, sid, "hamigrate"), *tasks(test, sid, BY_PEOPLE)]
+    by_people = [*requested_moves(test, sid), *held_up_by_others(test, sid)]
     states = [((seen.low, seen.high), seen.new.partition("@")[0]) for seen in test.told(f"service/{sid}")]
     return [
         move
@@ -169,7 +189,7 @@ def reboots(test: TestFacts, sid: str) -> int:
         return len(test.told(f"reboots/{sid}"))
     if test.tasks is None:
         return 0
-    started = tasks(test, sid, STARTING)
+    started = tasks(test, sid, What.STARTED)
     return sum(not touches(start, started) for start in starts(test, sid))
 
 

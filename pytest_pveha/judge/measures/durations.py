@@ -11,17 +11,16 @@ from itertools import pairwise
 from typing import Any, Final
 
 from pytest_pveha.errors import Inconclusive
+from pytest_pveha.judge.guest_history import causes
 from pytest_pveha.judge.incident import begin_of, effect_of
 from pytest_pveha.judge.measured import Measured, at_least, between, seconds_down, seconds_up
 from pytest_pveha.judge.outages import LASTING, NOTICED, Outage, asked_by, hidden, outages, readdressed, timing_probes
 from pytest_pveha.judge.records import SECOND, TestFacts, known
 from pytest_pveha.judge.registry import Definition, HasSid, Measure
 from pytest_pveha.record.kinds import Samples
-from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.changes import OTHERS
 from pytest_pveha.terms.placement import Placement
-
-PAUSING: Final = ("qmsnapshot", "vzsnapshot", "vzdump")
-"""Types of tasks that may pause a guest."""
+from pytest_pveha.terms.tasks import ASK_TO_MOVE, What
 
 STOPS: Final = 90 * SECOND
 """Time (ns) in which HA stops a guest on request: two rounds, and a minute for its shutdown."""
@@ -241,9 +240,10 @@ def judge_downtime(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
 
 
 def _by_people(test: TestFacts, sid: str, outage: Outage) -> bool:
-    """Return whether the outage lies within a snapshot or backup of the guest, or began when people shut it down.
+    """Return whether the outage lies within people's task for the guest, or began when they shut it down.
 
     Not if it may have begun with a fault, or before the task. A container that people move must return within its RTO.
+    A backup job for a whole node explains nothing: it may run for hours.
     """
     if outage.start_low is None:
         return False
@@ -255,15 +255,16 @@ def _by_people(test: TestFacts, sid: str, outage: Outage) -> bool:
         return True  # the audit `configuration` asks who changed its HA state
     rto = test.scene.guest(sid).rto or 0
     in_time = outage.end_high is not None and outage.end_high - outage.start_low <= rto * SECOND
-    for task in test.tasks or ():
-        if task.id != GuestId.of(sid).number or outage.start_high < task.begin:
+    for cause, task in causes(test, sid, What.INTERRUPTED):
+        if cause.by not in OTHERS or not task.id or outage.start_high < task.begin:
             continue
-        moved = task.type == "hamigrate" and GuestId.of(sid).is_container and in_time
-        if (task.type == "hastop" or moved) and outage.start_low <= task.end + STOPS:
-            return True
-        if task.type == "poweroff" and outage.start_low <= task.end:
-            return True
-        if task.type in PAUSING and outage.end_high is not None and outage.end_low <= task.end:
+        if cause.asked_ha:
+            explained = outage.start_low <= task.end + STOPS and (in_time or task.type != ASK_TO_MOVE)
+        elif cause.by == "guest":
+            explained = outage.start_low <= task.end
+        else:
+            explained = outage.end_high is not None and outage.end_low <= task.end
+        if explained:
             return True
     return False
 

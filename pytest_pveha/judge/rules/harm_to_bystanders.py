@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
@@ -10,7 +9,7 @@ from typing import Final
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge import scene
-from pytest_pveha.judge.guest_history import BY_PEOPLE, touches
+from pytest_pveha.judge.guest_history import touches
 from pytest_pveha.judge.measures.slowness import FEW, judge_answer_slowdown
 from pytest_pveha.judge.measures.writes import judge_write_slowdown, judge_write_stall
 from pytest_pveha.judge.outages import timing_probes
@@ -139,7 +138,7 @@ def _slower(test: TestFacts, sid: str) -> Finding | None:
 
 def _stalled(test: TestFacts, sid: str) -> Finding | None:
     objective = test.scene.canary(sid).stall
-    if objective is None or sid in scene.claimed(test, "write_stall") or history.tasks(test, sid, BY_PEOPLE):
+    if objective is None or sid in scene.claimed(test, "write_stall") or history.held_up_by_others(test, sid):
         return None
     try:
         stall = judge_write_stall(test, sid, {}).low
@@ -156,7 +155,7 @@ def _crawls(test: TestFacts, sid: str) -> Finding | None:
     objective = test.scene.slowdown
     has_ceph = test.scene.guest(sid).stall is not None
     on_ceph = has_ceph if (known := test.scene.canary(sid).ceph) is None else known
-    if objective is None or on_ceph or any(re.fullmatch(BY_PEOPLE, task.type) for task in test.tasks or ()):
+    if objective is None or on_ceph or history.others_at_work(test):
         return None
     for during, take in ((False, "its writes take"), (True, "during the fault its writes took")):
         try:

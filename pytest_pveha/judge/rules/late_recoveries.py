@@ -8,7 +8,7 @@ from typing import Final
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge import scene
-from pytest_pveha.judge.guest_history import BY_PEOPLE, silences, touches
+from pytest_pveha.judge.guest_history import silences, touches
 from pytest_pveha.judge.measured import seconds_down, seconds_up
 from pytest_pveha.judge.outages import timing_probes
 from pytest_pveha.judge.records import TestFacts
@@ -54,7 +54,7 @@ def late_recoveries(test: TestFacts) -> Iterator[Breach]:
         begun, ended = max((outage.surely for outage in away), key=lambda span: span[1] - span[0])
         least = seconds_down(ended - begun)
         most = seconds_up(max(end - start for start, end in (outage.possibly for outage in away)))
-        if least > rto and not touches((begun, ended), history.tasks(test, sid, BY_PEOPLE)):
+        if least > rto and not touches((begun, ended), history.held_up_by_others(test, sid)):
             yield Breach(sid, 1, f"it didn't respond for at least {least:.0f} s, and its RTO is {rto:g} s")
         elif most > rto:
             unsure = unsure or f"{sid} didn't respond for {least:.0f} s or more, and its RTO is {rto:g} s"

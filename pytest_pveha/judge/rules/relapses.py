@@ -14,6 +14,7 @@ from pytest_pveha.judge.rules.rule import Breach, rule
 from pytest_pveha.judge.rules.unsteady_vms import unsteady
 from pytest_pveha.record.kinds import NEVER
 from pytest_pveha.terms.finding import Finding, define
+from pytest_pveha.terms.tasks import What
 
 WHILE_ALIVE: Final = 20 * SECOND
 """If a process's end is known to within this time (ns), its node outlived it: no node boots as fast."""
@@ -62,7 +63,7 @@ def relapses(test: TestFacts) -> Iterator[Breach | Finding]:
         if again := _beyond([(seen.low, seen.high) for seen in test.told(f"boots/{node}")], aimed, min(faults)):
             yield Breach(node, again, "", RESET_AGAIN)
     for sid in scene.running(test):
-        moved = history.departures(test, sid) - len(history.tasks(test, sid, "hamigrate"))
+        moved = history.departures(test, sid) - len(history.requested_moves(test, sid))
         if moved > most:
             yield Breach(sid, moved - most, f"it moved {moved} times, and the faults explain {most}", MOVED_TOO_OFTEN)
         if moved > most or sid in bystanders:
@@ -113,7 +114,7 @@ def _left_on_request(test: TestFacts, sid: str, since: int, nodes: Sequence[str]
     end = min((end for end in history.ends(test, sid) if end.high >= since), key=lambda end: end.low, default=None)
     if end is None or history.node_of(end) not in nodes or end.high - end.low > WHILE_ALIVE:
         return False
-    return touches((end.low, end.high), history.tasks(test, sid, history.STOPPING))
+    return touches((end.low, end.high), history.tasks(test, sid, What.INTERRUPTED))
 
 
 def _beyond(events: Sequence[Span], faults: Sequence[int], first: int) -> int:

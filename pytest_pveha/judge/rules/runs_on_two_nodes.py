@@ -9,13 +9,14 @@ from typing import Final
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge import scene
-from pytest_pveha.judge.guest_history import MIGRATING, SOON, touches
+from pytest_pveha.judge.guest_history import SOON, touches
 from pytest_pveha.judge.intervals import Span, spells_of
 from pytest_pveha.judge.measured import seconds_down, seconds_up
 from pytest_pveha.judge.measures.writes import judge_double_runs
 from pytest_pveha.judge.records import PROCESSES, SECOND, TestFacts
 from pytest_pveha.judge.rules.rule import Breach, rule
 from pytest_pveha.terms.finding import define
+from pytest_pveha.terms.tasks import What
 
 UNREAD: Final = 120 * SECOND
 """Where a living node's guests ran was not seen if its processes were unread for a longer time (ns)."""
@@ -55,7 +56,7 @@ def runs_on_two_nodes(test: TestFacts) -> Iterator[Breach]:
             node: spans for node, end in seen_until.items() if (spans := _surely_there(test, sid, node, begin, end))
         }
         managed = guest.ha
-        moves = history.moves(test, sid) + ([] if managed else history.tasks(test, sid, MIGRATING))
+        moves = history.moves(test, sid) + ([] if managed else history.tasks(test, sid, What.MOVED))
         if test.tasks is not None:
             yield from _unseen_twins(test, sid, stays, moves)
             for node, parties in history.outsiders(test, sid):
