@@ -9,11 +9,13 @@ import re
 from dataclasses import replace
 from typing import Final
 
-from pytest_pveha.record.kinds import ExpectLine, GateCheck, ListedTest, TestClose
+from pytest_pveha.record.kinds import ExpectLine, GateCheck, ListedTest, SnapshotLine, TestClose
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Code, Finding, literal
 
 _WAIVER: Final = re.compile(r"(?P<why>.*) \((?P<owner>.*), until (?P<until>\d{4}-\d\d-\d\d)\)", re.DOTALL)
+
+_BY_OTHERS: Final = "by somebody else: "
 
 _LEFT_OUT: Final = {
     "scope ": left_out.OUTSIDE_SCOPE,
@@ -60,3 +62,8 @@ def is_about(close: TestClose, expectation: ExpectLine) -> bool:
 def is_whole_quorum(expectation: ExpectLine) -> bool:
     """Return whether the test waited for every node to be quorate with all others."""
     return "quorum is whole" in expectation.condition
+
+
+def by_others(left: SnapshotLine) -> list[str]:
+    """Return what other people changed during the run."""
+    return [row.removeprefix(_BY_OTHERS) for row in left.surroundings or () if row.startswith(_BY_OTHERS)]

@@ -50,7 +50,15 @@ def verdict_schema() -> dict[str, Any]:
                 "tests": {"type": "array", "items": _test()},
                 "requirements": {"type": "array", "items": _requirement()},
                 "coverage": _coverage(),
-                "left": _object({"compared": {"type": "boolean"}, "differences": _TEXTS, "surroundings": _TEXTS}),
+                "left": _object(
+                    {
+                        "compared": {"type": "boolean"},
+                        "differences": _TEXTS,
+                        "surroundings": _TEXTS,
+                        "by_others": _TEXTS,
+                    },
+                    optional=("by_others",),
+                ),
                 "levels": {"type": "array", "items": _object(dict.fromkeys(("code", "level", "reason"), _TEXT))},
                 "time": _time(),
                 "campaign": _campaign(),

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
-from pytest_pveha.judge import fault_findings, recorded
+from pytest_pveha.judge import fault_findings, old_lines, recorded
 from pytest_pveha.judge.coverage import Coverage, coverage
 from pytest_pveha.judge.one_test import ABSENT, TestVerdict, judged
 from pytest_pveha.judge.recorded import NOT_THERE
@@ -59,6 +59,8 @@ class Left:
     differences: tuple[str, ...] = ()
     surroundings: tuple[str, ...] = ()
     """Other changes on the nodes, which the run need not have caused."""
+    by_others: tuple[str, ...] = ()
+    """Those of them that other people made."""
 
     def to_json(self) -> dict[str, Any]:
         """Return the comparison's object in verdict.json."""
@@ -66,6 +68,7 @@ class Left:
             "compared": self.compared,
             "differences": list(self.differences),
             "surroundings": list(self.surroundings),
+            **({"by_others": list(self.by_others)} if self.by_others else {}),
         }
 
 
@@ -223,7 +226,8 @@ def _campaign(draw: Draw | None) -> dict[str, Any] | None:
 def _left(left: SnapshotLine | None) -> Left:
     if left is None or left.differences is None:
         return Left(compared=False)
-    return Left(True, tuple(left.differences), tuple(left.surroundings or ()))
+    by_others = old_lines.by_others(left) if left.by_others is None else left.by_others
+    return Left(True, tuple(left.differences), tuple(left.surroundings or ()), tuple(by_others))
 
 
 def _spelled(worst: str, *, partial: bool, opened: RunOpen) -> str:

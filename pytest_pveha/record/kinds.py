@@ -154,6 +154,8 @@ class SnapshotLine(LineData):
     differences: Omitted[Sequence[str] | None] = None
     surroundings: Omitted[Sequence[str] | None] = None
     ready: Omitted[Readiness | None] = None
+    by_others: Omitted[Sequence[str] | None] = None
+    """The rows of ``surroundings`` that other people made."""
 
 
 @model

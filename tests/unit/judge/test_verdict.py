@@ -637,3 +637,11 @@ def test_how_the_site_was_left_is_in_the_verdict() -> None:
     }  # fmt: skip
     unseen = judged(without(accepted_run(), "snapshot")).to_json()["left"]
     assert unseen == {"compared": False, "differences": [], "surroundings": []}
+
+
+@pytest.mark.parametrize(
+    "line", [{"surroundings": ["a"], "by_others": ["x"]}, {"surroundings": ["by somebody else: x"]}]
+)
+def test_what_others_changed_is_listed_apart(line: dict[str, list[str]]) -> None:
+    """Released versions marked it among the surroundings."""
+    assert judged(changed(accepted_run(), "snapshot", differences=[], **line)).to_json()["left"]["by_others"] == ["x"]
