@@ -8,6 +8,7 @@ import pytest
 import whole_run
 from whole_run import Outcome
 
+from tests.found import subjects
 from tests.mutants.sites import AT_HOME, SITES
 
 SUITE = whole_run.ROOT / "suites" / "nodes" / "test_power_loss.py"
@@ -98,11 +99,11 @@ def test_what_a_fault_leaves_behind_is_named() -> None:
 
 
 @pytest.mark.proof
-def test_a_changed_guest_alone_fails_the_test() -> None:
+def test_a_changed_guest_alone_warns() -> None:
     """`recovered-with-half-the-memory`: neither a request nor a task explains it."""
     outcome, _ = played(defects=["recovered-with-half-the-memory"])
-    assert outcome.test("other-1")["verdict"] == "rejected", outcome.output
-    assert "vm:101: memory differs" in outcome.test("other-1")["reason"]
+    assert outcome.test("other-1")["verdict"] == "accepted", outcome.output
+    assert subjects(outcome.test("other-1"), "unexplained-change") == ["vm:101", "vm:102"]
 
 
 @pytest.mark.proof
@@ -110,7 +111,7 @@ def test_pools_that_accept_writes_with_one_copy_are_named() -> None:
     """`min-size-stays-at-one`: the site is healthy, and the next failure would lose data."""
     outcome, _ = played({"ceph": {}}, defects=["min-size-stays-at-one"])
     assert outcome.test("other-1")["verdict"] == "rejected", outcome.output
-    assert "pool ceph-vm: min_size: 2 → 1" in outcome.test("other-1")["reason"]
+    assert "ceph-vm" in subjects(outcome.test("other-1"), "pool-weakened")
 
 
 @pytest.mark.proof
