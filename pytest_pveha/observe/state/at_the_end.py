@@ -14,7 +14,7 @@ from pytest_pveha.terms.tasks import What
 
 
 @dataclass(frozen=True, slots=True)
-class Comparison:
+class WhatDiffers:
     """What isn't as found, in words."""
 
     differences: list[str]
@@ -25,13 +25,13 @@ class Comparison:
     """What else has changed, and what could not be compared."""
 
 
-def compare(observer: Observer, found: Snapshot, left: Snapshot) -> Comparison:
+def compare(observer: Observer, found: Snapshot, left: Snapshot) -> WhatDiffers:
     """Compare two snapshots that have their settings. Asks the site who made the changes."""
     meant = as_people_left_it(observer, found, left)
     meant = replace(meant, settings=settings_as_left(observer, found, left.settings))
     rebooted = {node for node, boot_id in left.boot_ids.items() if found.boot_ids.get(node) != boot_id}
     configured = configuration.compare(observer, found.configuration, found.configured_at, left.configuration, rebooted)
-    return Comparison(
+    return WhatDiffers(
         [*snapshot.differences(meant, left, observer.requested), *configured.lost],
         [
             *without_trace(found, left, observer.requested),
