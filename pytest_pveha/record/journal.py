@@ -43,9 +43,6 @@ D = TypeVar("D", bound=LineData)
 _KEYS: Final = frozenset({"data", "kind", "mono", "prev", "schema", "seq", "sum", "test", "utc"})
 _HEX: Final = re.compile(r"[0-9a-f]{64}\Z", re.ASCII)
 
-BY_OTHERS = "by somebody else: "
-"""How a row of a snapshot's ``surroundings`` begins that is about other people's work."""
-
 
 def _no_constant(name: str) -> NoReturn:
     raise ValueError(f"{name} is not JSON")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from pytest_pveha.record.journal import BY_OTHERS, Line
+from pytest_pveha.record.journal import Line
 from pytest_pveha.record.open_runs import open_faults
 from pytest_pveha.report import coverage, means, words
 from pytest_pveha.report.summary import Open, summarise
@@ -41,8 +41,7 @@ def summary_lines(verdict: Mapping[str, Any], environment: Mapping[str, Any] | N
         lines.append(f"levels changed by the inventory: {words.short('; '.join(short.changed_levels), 300)}")
     if short.repaired:
         lines.append(f"repaired by the run: {_each_kind(short.repaired)}")
-    rows = (verdict.get("left") or {}).get("surroundings") or ()
-    if theirs := [words.clean(row).removeprefix(BY_OTHERS) for row in rows if row.startswith(BY_OTHERS)]:
+    if theirs := [words.clean(row) for row in (verdict.get("left") or {}).get("by_others") or ()]:
         lines.append(f"changed by others, and left so: {_each_kind(theirs)}")
     if short.since is not None:
         lines += [f"{short.since.sentence}.", *([f"  {short.since.changes}."] if short.since.changes else [])]

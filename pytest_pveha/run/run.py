@@ -47,7 +47,6 @@ from pytest_pveha.readiness.again import NOT_AS_READY
 from pytest_pveha.readiness.check import CheckResult
 from pytest_pveha.readiness.checks import run_checks
 from pytest_pveha.record.healer import take as take_lease
-from pytest_pveha.record.journal import BY_OTHERS
 from pytest_pveha.record.lease import Lease
 from pytest_pveha.record.open_runs import OpenRuns, open_runs
 from pytest_pveha.record.operator_questions import Desk
@@ -436,7 +435,7 @@ class Run:
             rows = {
                 "differences": [*compared.differences, *[ready.saw] * (ready.verdict == "no")],
                 "surroundings": [
-                    *(f"{BY_OTHERS}{row}" for row in compared.by_others),
+                    *(f"by somebody else: {row}" for row in compared.by_others),
                     *compared.unexplained,
                     *(self._addresses.changes if self._addresses else ()),
                 ],

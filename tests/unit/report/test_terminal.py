@@ -37,7 +37,7 @@ def test_the_summary_is_short_and_ends_with_the_verdict() -> None:
 def test_the_summary_says_what_colleagues_changed() -> None:
     """Other differences of the surroundings stay in the report."""
     verdict, _, environment = samples.run()
-    verdict["left"] = {"compared": True, "differences": [], "surroundings": ["nft: a → b", "by somebody else: x (eve)"]}
+    verdict["left"] = {"compared": True, "differences": [], "surroundings": ["nft: a → b"], "by_others": ["x (eve)"]}
     assert "changed by others, and left so: x (eve)" in summary_lines(verdict, environment)
 
 
