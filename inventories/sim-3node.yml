@@ -53,7 +53,6 @@ simulator:
   links: 2         # corosync links, each over a card of its own: the cluster outlasts the loss of one
   bonds:           # network cards of each node that work as one: guests outlast the loss of one
     bond0: {members: [eno3, eno4], mode: active-backup, carries: [guest]}
-  shutdown_policy: migrate # a node that goes down in good order is emptied first; without this line, as in PVE, it is not
   defects: []      # ways to be broken on purpose; `pveha sim defects` lists them, e.g. [never-fences]
   guests:
     # exists on the site, is not under HA, and no test is about it: it must come through unharmed all the same

@@ -74,7 +74,6 @@ simulator:
   links: 2 # of corosync: the cluster outlasts the loss of one
   bonds: # the guests outlast the loss of a network card
     bond0: {members: [eno3, eno4], mode: active-backup, carries: [guest]}
-  shutdown_policy: migrate
   defects: [] # ways to be broken on purpose; `pveha sim defects` lists them, e.g. [osd-flaps]
   ceph:
     fill: 0.01     # little data, so that a rebuild is seen to its end

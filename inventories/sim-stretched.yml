@@ -61,7 +61,6 @@ simulator:
   bonds:
     bond0: {members: [eno3, eno4], mode: active-backup, carries: [guest]}
     bond1: {members: [eno5, eno6], mode: 802.3ad, lacp_rate: fast, carries: [migration]}
-  shutdown_policy: migrate
   paths:
     - {rooms: [east, west], delay: 0.6 ms, jitter: 0.05 ms}  # some 60 km of fibre
     - {rooms: [east, tie], delay: 8 ms, jitter: 0.5 ms}

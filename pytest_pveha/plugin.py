@@ -57,6 +57,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         action="append",
         help="fail an accepted run that is worse than that one (exit code 9), or has a warning (10); may be repeated",
     )
+    group.addoption(
+        "--pveha-keep-going", action="store_true", help="on a simulated site, run riskier tests after a failure, too"
+    )
     group.addoption("--pveha-real-only", action="store_true", help="refuse simulated sites (for CI that must mean it)")
     group.addoption("--pveha-reports", metavar="DIR", help="where run folders go (default: reports/ beside the config)")
     group.addoption(

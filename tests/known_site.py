@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, TypeVar
 
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.interlock import SiteSurvey
 from pytest_pveha.faults.safety.objections.data import CephState
+from pytest_pveha.terms.finding import Finding
 
 T = TypeVar("T")
 
@@ -18,7 +19,7 @@ QUIET: Mapping[str, Any] = {
     "replicas": {}, "permitted": frozenset(), "never_touch": frozenset(), "tasks": (), "unsettled": {}, "clocks": {},
     "controller_guest": None, "api_answered": frozenset(), "ssh_answered": frozenset(), "seen_from": {},
     "addresses": {}, "privileges": {}, "source": None, "watchdog_clients": {}, "reach": Reach(frozenset()),
-    "unplaceable": {},
+    "unplaceable": {}, "unfit": (),
 }  # fmt: skip
 """What a survey finds where a test says nothing else: nothing."""
 
@@ -45,6 +46,29 @@ class KnownSite(SiteSurvey):
 
     def ceph_without(self, reach: Reach) -> CephState | None:
         return self.ceph_by_side.get(reach.nodes, self.ceph)
+
+
+@dataclasses.dataclass(frozen=True)
+class Wanted:
+    """A finding as a test expects it: its code, and whatever else is given."""
+
+    code: str
+    subject: str = ""
+    fields: Mapping[str, Any] = dataclasses.field(default_factory=dict)
+
+    def among(self, findings: Iterable[Finding]) -> bool:
+        """Return whether one of the findings is this one."""
+        return any(
+            finding.code == self.code
+            and self.subject in ("", finding.subject)
+            and all(finding.fields.get(name) == value for name, value in self.fields.items())
+            for finding in findings
+        )
+
+
+def codes(findings: Iterable[Finding]) -> list[str]:
+    """Return the different codes of these findings."""
+    return list(dict.fromkeys(finding.code for finding in findings))
 
 
 def replace(thing: T, **changes: Any) -> T:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import traceback
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
@@ -12,12 +11,11 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
+from known_site import Wanted
 from whole_run import Place
 
 from pytest_pveha.errors import PvehaError
 from pytest_pveha.faults.catalogue import Faults
-from pytest_pveha.faults.fault import Reach
-from pytest_pveha.faults.safety.interlock import LEFT, RULES, SiteSurvey
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import load
@@ -27,6 +25,7 @@ from pytest_pveha.run.run_plan import Plan
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.objectives import Objectives
 from pytest_pveha.sim_client import process as simulator_process
+from pytest_pveha.terms.finding import Finding, carried_by
 
 Wish = Callable[[Faults, Site], AbstractContextManager[None]]
 """A fault that a test asks for."""
@@ -49,12 +48,11 @@ def nothing(site: Site) -> AbstractContextManager[None]:
 
 @dataclass(frozen=True)
 class Refused:
-    """A wish, and the rule that refuses it with these words (a regular expression)."""
+    """A wish, and the objection that refuses it."""
 
     site: str
-    rule: str
     wish: Wish
-    words: str
+    wanted: Wanted
     breaks: str = "power-cut"
     meanwhile: Meanwhile = nothing
 
@@ -65,8 +63,8 @@ class Answer:
 
     reason: str
     verdict: str
-    said: Mapping[str, str]
-    """The interlock's rules that speak against it now, each with its words, asked once more one by one."""
+    findings: Sequence[Finding]
+    """Those of the test's verdict."""
     where: str
     """The file that refused."""
 
@@ -159,59 +157,38 @@ def campaign(here: Place, blocks: Mapping[str, Any] | None = None, **simulator: 
 
 
 def refuses(here: Place, unfit: Unfit, wishes: Mapping[str, Refused]) -> None:
-    """On that site each wish is refused by the rule that is about it, in its words; nothing is planned or injected."""
+    """On that site each wish is refused by its objection; nothing is planned or injected."""
     with campaign(here, unfit.blocks, **unfit.simulator) as run:
         for name, each in wishes.items():
             answer = refused(run, name, each.wish, (each.breaks,), each.meanwhile)
-            hit = r"((\S+ on )?pve\d+|osd\.\d+|(the storage of )?vm:\d+|the quorum device|anything)(, )?"
-            what = rf"(break ({hit})+|restore to vm:\d+): "
-            assert re.match(f"the interlock refuses to {what}", answer.reason), answer.reason
-            assert re.search(each.words, answer.reason), answer.reason
-            assert re.search(each.words, answer.said.get(each.rule, "")), answer.said
+            assert each.wanted.among(answer.findings), (name, answer.findings)
             assert answer.verdict == "not proven"
 
 
 def refused(run: Run, test: str, wish: Wish, breaks: tuple[str, ...], meanwhile: Meanwhile = nothing) -> Answer:
     """How the run refuses that wish of a test which says that it breaks this."""
     error: PvehaError | None = None
-    asked_for: list[tuple[Reach, Sequence[Reach]]] = []
-    said: dict[str, str] = {}
-    asked = run.guard.interlock
-
-    def noting(reach: Reach, standing: Sequence[Reach]) -> SiteSurvey:
-        asked_for.append((reach, standing))
-        return asked(reach, standing)
-
     run.begin(test, test, 0)
     run.declare(Declared(breaks=breaks, site_reset=True))
     try:
         run.refuse_destructive()
         scenario = run.run(Objectives(run.declared, ""))
-        with mock.patch.object(run.guard, "interlock", noting), meanwhile(run.site):
+        with meanwhile(run.site):
             try:
                 with wish(Faults(scenario), run.site):
                     pass
             except PvehaError as refusal:
                 error = refusal
-            said = {name: text for each in asked_for for name, text in _against(run, *each).items()}
             scenario.finish()
     except PvehaError as refusal:
         error = error or refusal
     assert error is not None, f"{test}: it was not refused"
-    run.end(test, "failed", type(error).__name__, str(error))
+    run.end(test, "failed", type(error).__name__, str(error), carried_by(error))
     row = run.verdict_of(test)
     assert row is not None
-    assert row["reason"] == str(error), (row["reason"], str(error))
-    return Answer(str(error), row["verdict"], said, raised_in(error))
+    return Answer(str(error), row["verdict"], [Finding.from_json(found) for found in row["findings"]], raised_in(error))
 
 
 def raised_in(error: BaseException) -> str:
     """The file from which it was raised."""
     return Path(traceback.extract_tb(error.__traceback__)[-1].filename).name
-
-
-def _against(run: Run, reach: Reach, standing: Sequence[Reach]) -> dict[str, str]:
-    whole = reach.beside(standing)
-    survey = SiteSurvey(run.observer, run.guard.terms, whole)
-    asked = [(rule.__name__, rule(survey, whole if rule in LEFT else reach)) for rule in RULES]
-    return {name: text for name, text in asked if text is not None}

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree
 
-from ruamel.yaml import YAML
+from ruamel.yaml import YAML, YAMLError
 from warm_start import LIMIT, Ended, run_pytest
 
 from pytest_pveha.record.journal import Line, read
@@ -145,9 +145,18 @@ def typed(inventory: Path, place: Place, *words: str, suites: Path | str = ROOT 
     given = [f"--pveha-inventory={inventory}", f"--pveha-reports={place.reports}", "-m", "destructive", str(suites)]
     ours = [] if metadata.entry_points(group="pytest11", name="pveha") else ["-p", "pytest_pveha.plugin"]
     plain = [*ours, "-v", "-p", "no:cacheprovider", "-c", str(ROOT / "pyproject.toml")]
+    if _planted(inventory):  # several tests may have to catch them, and the first must not stop the others
+        plain.append("--pveha-keep-going")
     if not str(suites).startswith(str(ROOT / "suites")):
         plain += ["-o", "testpaths="]  # such a run need not list which tests of the suites it left out
     return [*plain, *given, *words]
+
+
+def _planted(inventory: Path) -> list[str]:
+    """Return the defects that the inventory plants; none if it can't be read."""
+    with contextlib.suppress(OSError, YAMLError, LookupError, TypeError, UnicodeError):
+        return list(YAML(typ="safe").load(inventory)["simulator"]["defects"])
+    return []
 
 
 def command(inventory: Path, place: Place, *words: str, suites: Path = ROOT / "suites") -> list[str]:

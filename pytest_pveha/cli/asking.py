@@ -21,6 +21,7 @@ from pytest_pveha.planning.answer import PreflightAnswer, answer_to
 from pytest_pveha.planning.documents import ask_papers
 from pytest_pveha.planning.losses import ask_losses
 from pytest_pveha.planning.other_runs import ask_others
+from pytest_pveha.planning.predictions import PREDICTIONS
 from pytest_pveha.planning.rights import ask_rights
 from pytest_pveha.readiness.checks import CHECKS, run_checks
 from pytest_pveha.readiness.organisation import date_of
@@ -29,6 +30,7 @@ from pytest_pveha.record.healer import waited_for
 from pytest_pveha.record.lease import Lease
 from pytest_pveha.record.open_runs import open_runs
 from pytest_pveha.run.folder import declared_key
+from pytest_pveha.run.gate import Gate
 from pytest_pveha.run.read_only import visited
 
 
@@ -53,21 +55,14 @@ def ask_site(inventory: InventoryFile) -> Generator[PreflightAnswer, None, None]
             if views:
                 yield from _names(inventory, views[0])
                 yield from ask_rights(inventory, observer)
-                yield from _readiness(observer, problems)
-                yield from ask_losses(inventory, observer, _targets(inventory))
+                yield from _readiness(inventory, observer, problems)
+                yield from ask_losses(inventory, observer)
+                yield from _predictions(inventory, observer)
             else:
                 title = f"The {len(CHECKS)} readiness checks"
                 yield PreflightAnswer("cant_tell", title, "not run, because no API endpoint answered")
         yield from ask_backups(observer)
         yield from ask_papers(inventory, date_of(site.clock), partial(declared_key, inventory))
-
-
-def _targets(inventory: InventoryFile) -> list[str]:
-    """Return the nodes that may be broken; all nodes if there is no consent yet."""
-    consent, nodes = inventory.model.consent, list(inventory.model.nodes)
-    if inventory.simulated or consent is None or not consent.destructive or "all" in consent.targets:
-        return nodes
-    return [name for name in nodes if name in consent.targets] or nodes
 
 
 def _ways_in(
@@ -174,13 +169,25 @@ def _names(inventory: InventoryFile, view: Membership) -> Iterator[PreflightAnsw
     )
 
 
-def _readiness(observer: Observer, problems: dict[str, str]) -> Iterator[PreflightAnswer]:
-    for finding in run_checks(observer):
-        check, answer = finding.check, finding.answer
-        saw = answer.saw
-        if answer.verdict != "yes" and saw in problems:
-            saw = f"the same as for “{problems[saw]}”"
-        elif answer.verdict != "yes":
-            problems[saw] = check.title
-        advice = f". {check.advice}" if answer.verdict == "no" else ""
-        yield PreflightAnswer(answer.verdict, check.title, f"{saw}{advice}")
+def _readiness(inventory: InventoryFile, observer: Observer, problems: dict[str, str]) -> Iterator[PreflightAnswer]:
+    """Yield the gate's answers: one for each finding, and one for each check that has none."""
+    for result in run_checks(observer):
+        title, answer, gate = result.check.title, result.answer, Gate.of([result], inventory)
+        if answer.verdict != "yes" and answer.saw in problems:
+            same = f"the same as for “{problems[answer.saw]}”"
+            warns = bool(gate.warnings) and not gate.shut and not gate.narrow
+            yield PreflightAnswer(answer.verdict, title, same, blocks=not warns, warns=warns)
+            continue
+        if answer.verdict != "yes":
+            problems[answer.saw] = title
+        if gate == Gate():
+            yield PreflightAnswer(answer.verdict, title, answer.saw)
+        yield from (PreflightAnswer.of(title, finding) for finding in (*gate.shut, *gate.warnings))
+        yield from (PreflightAnswer.of(title, finding, only=(finding.subject,)) for finding in gate.narrow)
+
+
+def _predictions(inventory: InventoryFile, observer: Observer) -> Iterator[PreflightAnswer]:
+    """Yield an answer for each setting that will fail a test."""
+    for prediction in PREDICTIONS:
+        for finding in prediction.findings(inventory, observer):
+            yield PreflightAnswer.of(f"The configuration lets {prediction.test} pass", finding, blocks=False)

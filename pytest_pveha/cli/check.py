@@ -63,7 +63,7 @@ def run(options: argparse.Namespace) -> int:
     with closing(ask_site(site)) as asking:  # closes a site that was started for the check, whatever ends us
         for asked in asking:
             answers.append(asked)
-            row(WORDS[asked.verdict], str(asked))
+            row("WARNING" if asked.warns else WORDS[asked.verdict], str(asked))
     say()
     return _conclude(answers)
 
@@ -71,16 +71,25 @@ def run(options: argparse.Namespace) -> int:
 WORDS = {"yes": "OK", "no": "NO", "cant_tell": "CAN'T TELL", "not_there": "NOT PROVEN"}
 
 
-def _conclude(answers: list[PreflightAnswer]) -> int:
-    count = len(answers)
+def _consequence(bad: list[PreflightAnswer]) -> str:
+    """Say what these answers mean for a run."""
+    blocking = [answer for answer in bad if answer.blocks]
+    if not blocking:
+        return "no test will be refused, but tests that need it will not pass"
+    if not (lasting := [answer for answer in blocking if not answer.passes]):
+        return "destructive tests will be refused unless the work that is under way ends in time"
+    if all(answer.only for answer in lasting):
+        names = ", ".join(sorted({name for answer in lasting for name in answer.only}))
+        return f"tests that take down or move {names} will be refused; `pveha plan` lists them"
+    return "destructive tests will be refused"
+
+
+def _conclude(given: list[PreflightAnswer]) -> int:
+    answers = [answer for answer in given if not answer.warns]
+    count, warned = len(answers), len(given) - len(answers)
     wrong = [answer for answer in answers if answer.verdict == "no"]
     unknown = [answer for answer in answers if answer.verdict == "cant_tell"]
-    refused = any(answer.blocks for answer in (*wrong, *unknown))
-    then = (
-        "destructive tests will be refused"
-        if refused
-        else "no test will be refused, but tests that need it will not pass"
-    )
+    then = _consequence([*wrong, *unknown])
     if wrong:
         say(f"NOT READY: {len(wrong)} of {count} answers are NO; {then}")
         return NOT_READY
@@ -89,6 +98,7 @@ def _conclude(answers: list[PreflightAnswer]) -> int:
         return CANT_TELL
     apart = sum(answer.verdict == "not_there" for answer in answers)
     rest = f"; {apart} questions are about parts that the site doesn't have" if apart else ""
+    rest += f"; {warned} warning{'s' * (warned > 1)}" if warned else ""
     say(f"READY: all {count - apart} answers are OK{rest}")
     return READY
 

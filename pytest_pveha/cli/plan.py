@@ -18,8 +18,8 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
             "Lists what pytest would break with the same arguments in the same folder: the order, the targets, for how "
             "long, which guests go down, which consent each test needs and whether it is granted now. No test is run; "
             "the site is only read, and a simulated one that is not running is started for the plan and ended again. "
-            "Exit code 0: every test is granted; 1: some are refused; 4: the inventory or a test cannot be used; 5: no "
-            "test is selected; 6: the site does not answer."
+            "Exit code 0: every test is granted; 1: some will or may be refused, or are known to fail; 4: the "
+            "inventory or a test cannot be used; 5: no test is selected; 6: the site does not answer."
         ),
     )
     parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the site's inventory")

@@ -20,7 +20,9 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage_server import Served
 from pytest_pveha.handles.storage_server import served as served_storage
 from pytest_pveha.observe.observer import READ
+from pytest_pveha.readiness.check import Check
 from pytest_pveha.run.current import open_run
+from pytest_pveha.run.interlock_check import interlock_check
 from pytest_pveha.run.site_checks import SiteChecks
 from pytest_pveha.scenario.claims import Claims
 from pytest_pveha.scenario.guest_homes import Homes, homes_of
@@ -312,15 +314,22 @@ def objectives(pytestconfig: pytest.Config, request: pytest.FixtureRequest) -> O
 
 
 @pytest.fixture
-def policy(site: Site, residents: Guests, victim: Node, objectives: Objectives) -> Policy:
+def policy(site: Site, residents: Guests, victim: Node, objectives: Objectives, pytestconfig: pytest.Config) -> Policy:
     """The site's shutdown policy, and what it promises the guests of ``victim``."""
-    return policy_of(site, residents, victim, objectives)
+    required = open_run(pytestconfig).declared.model.objectives.migrate_before_reboot
+    return policy_of(site, residents, victim, objectives, must_migrate=required)
 
 
 @pytest.fixture
 def checks(pytestconfig: pytest.Config) -> SiteChecks:
     """Readiness checks that need the inventory or earlier runs, for ``run.check``."""
     return SiteChecks(open_run(pytestconfig))
+
+
+@pytest.fixture
+def interlock(pytestconfig: pytest.Config) -> Check:
+    """The readiness check that asks the interlock about the loss of each node, for ``run.check``."""
+    return interlock_check(open_run(pytestconfig).declared)
 
 
 @pytest.fixture

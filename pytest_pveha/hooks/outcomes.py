@@ -12,15 +12,18 @@ from pytest_pveha.hooks.interruptions import Interruptions
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.selected_tests import SelectedTests
 from pytest_pveha.hooks.terminal_prompt import Prompt
-from pytest_pveha.planning.preview import seconds_of
+from pytest_pveha.planning.decision import PREDICTED, Knowledge
+from pytest_pveha.planning.predictions import was_predicted
+from pytest_pveha.planning.preview import seconds_of, subject_of
 from pytest_pveha.report.junit import message, properties
 from pytest_pveha.report.words import role
 from pytest_pveha.run.current import OPEN_RUN
 from pytest_pveha.run.ending import Ending, class_name, finish
 from pytest_pveha.run.first_loss import is_first_loss, refused
+from pytest_pveha.run.plan import candidates, found_scene
 from pytest_pveha.run.run import Run
-from pytest_pveha.selection.order import restore_unproven, safer_failure
 from pytest_pveha.selection.suite_test import SuiteTest, suite_test
+from pytest_pveha.terms.finding import Finding, carrying, in_words
 
 
 class Outcomes:
@@ -43,6 +46,8 @@ class Outcomes:
         """The ids of the suite tests that ran, to their end or not."""
         self._judged: list[tuple[SuiteTest, str]] = []
         """The tests of this run that were judged, with their verdicts."""
+        self._predicted: set[str] = set()
+        """The ids of those that failed as the site's configuration predicts."""
         self._asked = False
         """Whether a person was asked after the first loss of a node."""
         self.others_failed = False
@@ -108,12 +113,7 @@ class Outcomes:
             run.declare(declared)
             if declared is not None and not happened:
                 run.refuse_destructive(takes)
-                if not run.declared.simulated and (why := safer_failure(test, self._judged)):
-                    raise PreflightRefused(why)
-                backup = run.declared.model.backup
-                required = backup is not None and backup.restore is not None and backup.restore.required
-                if required and (why := restore_unproven(test, self._judged, run.asked.history)):
-                    raise PreflightRefused(why)
+                self._refuse(run, test)
             return (yield)
         except BaseException as caught:
             error = finish(run, self._interruptions.or_timeout(caught)) or caught
@@ -122,6 +122,20 @@ class Outcomes:
             if error is caught:
                 raise
             raise error from None
+
+    def _refuse(self, run: Run, test: SuiteTest) -> None:
+        """Raise PreflightRefused if the test can't run, whichever nodes it gets."""
+        inventory, scene = run.declared, found_scene(run.declared, run.found)
+        keep_going = inventory.simulated and self._config.getoption("--pveha-keep-going")
+        known = Knowledge(inventory, run.asked.history, scene, run.guard.gate, keep_going=keep_going)
+        earlier = [(one, PREDICTED if one.id in self._predicted else verdict) for one, verdict in self._judged]
+        if why := known.decide(test, candidates(inventory, scene, subject_of(test)), earlier).refused:
+            raise carrying(PreflightRefused(in_words(why, len(why))), *why)
+
+    def _note_prediction(self, run: Run, test: SuiteTest, verdict: Mapping[str, Any]) -> None:
+        found = map(Finding.from_json, verdict["findings"])
+        if verdict["verdict"] == "rejected" and was_predicted(test, found, run.declared, run.observer):
+            self._predicted.add(test.id)
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_pyfunc_call(self, pyfuncitem: pytest.Function) -> None:
@@ -153,6 +167,7 @@ class Outcomes:
         self._judged.append((test, verdict["verdict"] if verdict is not None else "inconclusive"))
         if verdict is None:
             pytest.fail("inconclusive: the journal says nothing of this test", pytrace=False)
+        self._note_prediction(run, test, verdict)
         item.user_properties += properties(verdict, simulated=run.declared.simulated)
         if _is_bug(error):
             raise error

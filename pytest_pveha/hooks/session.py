@@ -22,7 +22,7 @@ from pytest_pveha.hooks.terminal_prompt import Prompt
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.verdict import Verdict
 from pytest_pveha.overview.index import list_site
-from pytest_pveha.planning.preview import Estimate, Preview, estimate, only_plans, with_ceph
+from pytest_pveha.planning.preview import Estimate, Preview, estimate, first_loss_notice, only_plans, with_ceph
 from pytest_pveha.report.words import clean, short
 from pytest_pveha.run.current import OPEN_RUN
 from pytest_pveha.run.folder import RunFolder
@@ -148,6 +148,8 @@ class RunSession:
         self._progress.line(f"site {inventory.name}: run {run.id}, evidence in {run.folder}")
         self._progress.line(f"estimate: {self._estimate}")
         self._progress.expect([test.id for test in tests], self._estimate.seconds)
+        if not self._prompt.listens and (notice := first_loss_notice(inventory, asked.history, tests)):
+            self._progress.line(f"warning: {notice}", yellow=True)
         omitted = left_out(inventory, self._selected.scope, ("victim", "minority", "node"))
         if left_out(inventory, self._selected.scope, ("guest",)):
             omitted.append("all guests but one of each tier (they take turns)")

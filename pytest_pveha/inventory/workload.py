@@ -121,6 +121,9 @@ class Objectives(Block):
     `power_loss_of_one_node`."""
     restore_rto: PositiveDuration | None = None
     """Longest time from the request for a restore until the restored guest answers. Restore tests need it."""
+    migrate_before_reboot: bool = False
+    """Whether HA must migrate guests before their node reboots. A shutdown policy other than `migrate` then fails the
+    reboot test; otherwise it is a warning."""
     fence_margin: Duration = 20.0
     """Shortest time between a node's death and the takeover of its guests."""
     slowdown: Annotated[float, Field(ge=1, le=1000)] = 1.5

@@ -6,7 +6,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from pytest_pveha.errors import AuthRefused, SiteError
+from pytest_pveha.faults.safety.objections.codes import Cause, cause_of
 from pytest_pveha.observe.answer import Answer, Verdict, cant_tell, no
+from pytest_pveha.terms.finding import Finding
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,6 +20,21 @@ class PreflightAnswer:
     saw: str
     blocks: bool = True
     """Whether any answer but yes blocks destructive tests."""
+    only: tuple[str, ...] = ()
+    """The guests and nodes whose tests it blocks, if it doesn't block all."""
+    warns: bool = False
+    """Whether it is a warning, which neither blocks nor fails anything."""
+    passes: bool = False
+    """Whether its cause ends by itself."""
+
+    @classmethod
+    def of(cls, what: str, finding: Finding, *, blocks: bool = True, only: tuple[str, ...] = ()) -> PreflightAnswer:
+        """Return the answer that tells this finding and its remedy."""
+        cause = cause_of(finding)
+        unknown = finding.verdict == "inconclusive" or cause is Cause.UNKNOWN
+        saw = f"{finding.text}. {finding.remedy}" if finding.remedy else finding.text
+        verdict: Verdict = "cant_tell" if unknown else "no"
+        return cls(verdict, what, saw, blocks and finding.counts, only, not finding.counts, cause is Cause.PASSING)
 
     def __str__(self) -> str:
         return f"{self.what}: {self.saw}"

@@ -9,7 +9,7 @@ from pkgutil import walk_packages
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.terms.finding import CODES, Code
 
-_PARTS = ("terms", "judge", "observe", "readiness", "faults", "healing", "scenario", "run")
+_PARTS = ("terms", "judge", "observe", "readiness", "faults", "healing", "scenario", "selection", "run", "planning")
 """The parts of the package that define codes."""
 
 

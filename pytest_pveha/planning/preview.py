@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import tempfile
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cache
 from itertools import islice
 from pathlib import Path
 from typing import Any
@@ -14,15 +15,16 @@ import pytest
 
 from pytest_pveha.clock import Clock, LiveClock
 from pytest_pveha.errors import PvehaError, SiteError, UnsafeTarget
+from pytest_pveha.faults.safety.forecast import Forecast
 from pytest_pveha.faults.shutdown import CleanPowerOff
-from pytest_pveha.history import plain
+from pytest_pveha.history import History, plain
 from pytest_pveha.inventory import InventoryFile, consent_refusal
 from pytest_pveha.judge.coverage import plain_role
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.planning.answer import PreflightAnswer
 from pytest_pveha.planning.consent_block import consent_block
+from pytest_pveha.planning.decision import Decision, Knowledge
 from pytest_pveha.planning.documents import ask_papers
-from pytest_pveha.planning.losses import ask_losses
 from pytest_pveha.planning.other_runs import ask_others
 from pytest_pveha.planning.rights import ask_rights
 from pytest_pveha.readiness.checks import run_checks
@@ -30,8 +32,9 @@ from pytest_pveha.readiness.organisation import date_of
 from pytest_pveha.report.plan import plan_lines
 from pytest_pveha.run.approval import Approved, approved, needed
 from pytest_pveha.run.backup_jobs import due, moment
-from pytest_pveha.run.first_loss import losses
+from pytest_pveha.run.first_loss import GO_ON, losses, will_ask
 from pytest_pveha.run.folder import signing_key
+from pytest_pveha.run.gate import Gate, site_terms
 from pytest_pveha.run.plan import (
     Document,
     PlanScene,
@@ -48,12 +51,13 @@ from pytest_pveha.run.plan import (
 from pytest_pveha.run.read_only import visited
 from pytest_pveha.run.run_plan import Plan
 from pytest_pveha.run.stop_requests import WINDOW_END
-from pytest_pveha.scenario.ceph import outlook
+from pytest_pveha.scenario.ceph import osds_on, outlook
 from pytest_pveha.scenario.objectives import LIVE, WITHOUT_QUORUM
 from pytest_pveha.selection.order import Risk, risk
 from pytest_pveha.selection.suite_test import SuiteTest
 from pytest_pveha.selection.targets import switches
 from pytest_pveha.terms.durations import length
+from pytest_pveha.terms.finding import Finding
 from pytest_pveha.whole_files import rewrite
 
 DAY = 86400.0
@@ -241,6 +245,38 @@ def fencing_mails(document: Document, played: Iterable[SuiteTest]) -> Iterator[s
         yield f"expect up to {2 * count} fencing e-mails: Proxmox VE sends two for each node that HA fences"
 
 
+def first_loss_notice(inventory: InventoryFile, history: History, tests: Sequence[SuiteTest]) -> str | None:
+    """Return a line if the run will ask after its first loss of a node, and tests come after that.
+
+    Args:
+        tests: those that will run, in their order.
+    """
+    kinds = {fault.kind for fault in losses()}
+    breaking = [(test.event or test.id, test.declared) for test in tests if test.declared is not None]
+    first = next((place for place, (_, declared) in enumerate(breaking) if kinds & {*declared.breaks}), None)
+    if first is None or not will_ask(inventory, history):
+        return None
+    if not (left := sum(event != breaking[first][0] for event, _ in breaking[first:])):
+        return None
+    return (
+        f"after this site's first loss of a node the run asks whether to go on. Without a terminal it ends there, "
+        f"{left} test{'s' * (left > 1)} early; {GO_ON}"
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class _Outlook:
+    """What a plan has found out."""
+
+    scene: PlanScene
+    document: Document
+    decisions: Mapping[str, Decision]
+    troubles: Sequence[PreflightAnswer]
+    """Answers about other runs, our rights and missing papers that aren't yes."""
+    warnings: Sequence[Finding] = ()
+    jobs: Sequence[str] = ()
+
+
 class Preview:
     """Says before a run what its tests will break, and whether consent, approval and site allow it."""
 
@@ -254,7 +290,7 @@ class Preview:
             self._inventory,
             scene,
             asked.scope,
-            [_subject(test) for test in tests],
+            [subject_of(test) for test in tests],
             not_selected=asked.not_selected,
             not_applicable=asked.not_applicable,
             waived=asked.waived,
@@ -289,11 +325,12 @@ class Preview:
             pytest.UsageError, pytest.exit.Exception: the plan cannot be made or written.
         """
         try:
-            scene, document, objections, jobs = self._look(asked, tests)
+            seen = self._look(asked, tests)
         except SiteError as error:
             pytest.exit(f"not planned: {error}; --pveha-no-connect plans from the inventory alone", returncode=6)
         except PvehaError as error:
             raise pytest.UsageError(str(error)) from None
+        scene, document, decisions = seen.scene, seen.document, seen.decisions
         raw = canonical(document)
         if given := self._config.getoption("--pveha-plan-json"):
             path = self._config.invocation_params.dir / Path(given).expanduser()
@@ -303,8 +340,12 @@ class Preview:
                 raise pytest.UsageError(f"--pveha-plan-json {path}: {error.strerror}") from None
         refused = refusals(document, self._inventory, LiveClock().utc())
         missing = self._missing_approval(document)
-        known, played = asked.history.seconds, list(_taking_time(tests, scene))
-        expected = estimate(tests, known, scene)
+        running = [test for test in tests if not decisions.get(test.id, Decision()).refused]
+        known, played = asked.history.seconds, list(_taking_time(running, scene))
+        expected = estimate(running, known, scene)
+        asks = first_loss_notice(
+            self._inventory, asked.history, [one for one in running if _finds_its_scene(one, scene)]
+        )
         lines = plan_lines(
             document,
             refused,
@@ -313,14 +354,23 @@ class Preview:
             expected=str(expected),
             seconds={test.event or test.id: seconds_of(test, known) for test in played},
             outages=outages(self._inventory),
-            trouble=objections,
-            notices=[*self._short_window(expected.seconds), *fencing_mails(document, played), *jobs],
+            trouble=seen.troubles,
+            decisions=decisions,
+            warnings=seen.warnings,
+            notices=[
+                *self._short_window(expected.seconds),
+                *fencing_mails(document, played),
+                *seen.jobs,
+                *filter(None, [asks]),
+            ],
             details=self._config.get_verbosity() > 0,
         )
         if self._config.getoption("--pveha-plan-consent"):
             now = LiveClock().utc().astimezone()
-            lines += ["", *consent_block(self._inventory, document, scene, expected.seconds, now)]
-        return lines, not (missing or any(refused.values()) or any(objection.blocks for objection in objections))
+            whole = estimate(tests, known, scene).seconds  # what is refused now may be fixed by then
+            lines += ["", *consent_block(self._inventory, document, scene, whole, now)]
+        hindered = any(one != Decision() for one in decisions.values()) or any(one.blocks for one in seen.troubles)
+        return lines, not (missing or any(refused.values()) or hindered)
 
     def _short_window(self, seconds: float) -> Iterator[str]:
         """Yield a line if the tests take longer than the consent's window."""
@@ -346,24 +396,35 @@ class Preview:
             return str(error)
         return ""
 
-    def _look(
-        self, asked: Plan, tests: Sequence[SuiteTest]
-    ) -> tuple[PlanScene, Document, list[PreflightAnswer], list[str]]:
-        """Return the state of the site, the plan, the checks that did not pass, and the backup jobs to wait for."""
+    def _look(self, asked: Plan, tests: Sequence[SuiteTest]) -> _Outlook:
+        """Make the plan, and ask the site what a run would ask before each test."""
+        inventory = self._inventory
         if self._config.getoption("--pveha-no-connect"):
-            scene = declared_scene(self._inventory)
-            return scene, self.document(asked, tests, scene), self.missing(tests, LiveClock()), []
-        with visited(self._inventory) as site:
+            scene = declared_scene(inventory)
+            document = self.document(asked, tests, scene)
+            decisions = _decide(Knowledge(inventory, asked.history, scene), document, tests)
+            return _Outlook(scene, document, decisions, self.missing(tests, LiveClock()))
+        with visited(inventory) as site:
             scene = live_scene(site)
             self._refuse_other_cluster(scene)
-            document = self.document(asked, tests, scene)
-            breaking = [test for test in document["tests"] if test["destructive"]]
-            hit = {target["name"] for test in breaking for target in test["targets"]}
+            document, missing = self.document(asked, tests, scene), self.missing(tests, site.clock)
+            if all(test.declared is None for test in tests):
+                return _Outlook(scene, document, {}, missing)
             observer = Observer(site, lambda kind, data: None)
-            jobs = self._jobs(observer) if breaking else []
-            answers = self._ask(observer, hit) if breaking else ()
+            jobs = self._jobs(observer)
+            answers = [ask_others(inventory, site), *ask_rights(inventory, observer)]
             troubles = [answer for answer in answers if answer.verdict in ("no", "cant_tell")]
-            return with_ceph(scene, observer, tests), document, troubles + self.missing(tests, site.clock), jobs
+            scene, gate = with_ceph(scene, observer, tests), Gate.of(run_checks(observer), inventory)
+            known = Knowledge(
+                inventory,
+                asked.history,
+                scene,
+                gate,
+                Forecast(observer, site_terms(inventory, gate)).objections,
+                cache(lambda node: _osds(observer, node)),
+                cache(lambda prediction: prediction.findings(inventory, observer)),
+            )
+            return _Outlook(scene, document, _decide(known, document, tests), troubles + missing, gate.warnings, jobs)
 
     def _jobs(self, observer: Observer) -> list[str]:
         """Return a line for the next backup job, if it begins before the consent ends, or within a day."""
@@ -374,19 +435,6 @@ class Preview:
         except SiteError as error:
             return [f"when backup jobs begin isn't known: {error}"]
         return [] if job is None else [f"backup job {job.id} begins at {moment(job.begins)}; tests wait until it ends"]
-
-    def _ask(self, observer: Observer, hit: Collection[str]) -> Iterator[PreflightAnswer]:
-        """Ask everything that ``pveha check`` asks before a run.
-
-        Args:
-            hit: the names of what the tests break.
-        """
-        yield ask_others(self._inventory, observer.site)
-        yield from ask_rights(self._inventory, observer)
-        for finding in run_checks(observer):
-            saw = finding.answer.saw + (f". {finding.check.advice}" if finding.answer.verdict == "no" else "")
-            yield PreflightAnswer(finding.answer.verdict, finding.check.title, saw)
-        yield from ask_losses(self._inventory, observer, [name for name in self._inventory.model.nodes if name in hit])
 
     def missing(self, tests: Iterable[SuiteTest], clock: Clock) -> list[PreflightAnswer]:
         """Return what is missing and can't be added after the run: a signing key, a runbook, an objective for restores.
@@ -409,7 +457,22 @@ class Preview:
             )
 
 
-def _subject(test: SuiteTest) -> Subject:
+def _decide(known: Knowledge, document: Document, tests: Sequence[SuiteTest]) -> dict[str, Decision]:
+    """Decide about each destructive test that has something to do on the site as it is now."""
+    targets = {row["id"]: [target["name"] for target in row["targets"]] for row in document["tests"]}
+    breaking = (test for test in tests if test.declared is not None and _finds_its_scene(test, known.scene))
+    return known.foresee((test, targets[test.id]) for test in breaking)
+
+
+def _osds(observer: Observer, node: str) -> list[int]:
+    """Return the node's OSDs that are up and in."""
+    try:
+        return [daemon.id for daemon in osds_on(observer, observer.site.nodes[node])] if observer.site.has_ceph else []
+    except SiteError:  # the interlock objects to a Ceph that doesn't respond
+        return []
+
+
+def subject_of(test: SuiteTest) -> Subject:
     """Return the test as a plan lists it."""
     named = {name: str(test.params[key]) for key, name in TARGETS.items() if key in test.params}
     return Subject(

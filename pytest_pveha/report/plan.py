@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence, Set
 from datetime import datetime
 from itertools import groupby
 from typing import Any, Protocol
 
 from pytest_pveha.terms.durations import length
+from pytest_pveha.terms.finding import Finding
 
 UNSAID = "does not say what it breaks"
 REASONS = 8
@@ -28,6 +29,25 @@ class Trouble(Protocol):
         """Whether it refuses tests."""
 
 
+class Decided(Protocol):
+    """What is known about a test before it begins."""
+
+    @property
+    def refused(self) -> Sequence[Finding]:
+        """Why it can't run."""
+
+    @property
+    def doubts(self) -> Sequence[Finding]:
+        """What may refuse it."""
+
+    @property
+    def predicted(self) -> Sequence[Finding]:
+        """Why it will fail."""
+
+
+Decisions = Mapping[str, Decided]
+
+
 def plan_lines(
     document: Row,
     refusals: Refusals | None,
@@ -38,6 +58,8 @@ def plan_lines(
     seconds: Mapping[str, float] | None = None,
     outages: Mapping[str, str] | None = None,
     trouble: Sequence[Trouble] = (),
+    decisions: Decisions | None = None,
+    warnings: Sequence[Finding] = (),
     notices: Sequence[str] = (),
     details: bool = False,
 ) -> list[str]:
@@ -50,10 +72,14 @@ def plan_lines(
         seconds: id of an event or test → its estimate, for those that apply to the site. Default: as declared.
         outages: risk → how long guests may be down, in words.
         trouble: other reasons why tests would be refused or something would remain unproven.
+        decisions: test id → what the site's state and configuration say about it.
+        warnings: findings that refuse nothing.
         notices: what else people should know.
         details: describe each test, instead of one line for each event.
     """
     destructive = [test for test in document["tests"] if test["destructive"]]
+    decisions = decisions or {}
+    barred = {name for name, decision in decisions.items() if decision.refused}
     if seconds is None:
         seconds = {_event(test): test["expected_seconds"] for test in destructive}
     lines = [*_head(document), ""]
@@ -62,23 +88,28 @@ def plan_lines(
             lines += [*_test(document, number, test, None if refusals is None else refusals.get(test["id"], ())), ""]
         lines += _left_out(document)
     else:
-        lines += [*_page(document, destructive, seconds, outages or {}), ""] if destructive else []
+        lines += [*_page(document, destructive, seconds, outages or {}, barred), ""] if destructive else []
         lines += _left_out_in_short(document)
         lines += _refused_in_short(refusals or {})
     looking = len(document["tests"]) - len(destructive)
     if looking:
         lines.append(f"{looking} more only look{'s' if looking == 1 else ''}")
-    lines.append(_total(destructive, sum(seconds.values()), document["scope"]))
+    lines.append(
+        _total([test for test in destructive if test["id"] not in barred], sum(seconds.values()), document["scope"])
+    )
     lines += [f"estimate: {expected}"] if expected else []
     lines += notices
     lines.append(f"plan {digest}")
     if approval is not None:
         lines.append(f"second signature: {f'REFUSED: {approval}' if approval else 'valid'}")
+    for code in dict.fromkeys(warning.code for warning in warnings):
+        lines += _findings("warning", [warning for warning in warnings if warning.code == code], details=details)
+    lines += _known(decisions, details=details)
     for reason in sorted(trouble, key=lambda reason: not reason.blocks):
         lines.append(f"{'would be REFUSED' if reason.blocks else 'would not be proven'}: {reason}")
     if refusals is not None:
         blocked = any(reason.blocks for reason in trouble)
-        lines.append(_conclusion(destructive, refusals, approval, simulated=document["simulated"], blocked=blocked))
+        lines.append(_conclusion(document, refusals, decisions, approval, blocked=blocked))
     return lines
 
 
@@ -100,7 +131,7 @@ def _head(document: Row) -> Iterator[str]:
 
 
 def _page(
-    document: Row, tests: Sequence[Row], seconds: Mapping[str, float], outages: Mapping[str, str]
+    document: Row, tests: Sequence[Row], seconds: Mapping[str, float], outages: Mapping[str, str], barred: Set[str]
 ) -> Iterator[str]:
     """Yield a line for each event, or for equal ones in a row: from when, what breaks, where, and who goes down."""
     yield "from   what breaks, where, and which guests go down"
@@ -108,8 +139,8 @@ def _page(
     events = {_event(test): test for test in tests}
     for risk, of_risk in groupby(events.values(), key=lambda test: str(test["risk"])):
         yield f"{risk or 'other tests'}: {outages.get(risk, '')}".rstrip()
-        for (breaks, _, applies), group in groupby(
-            of_risk, key=lambda test: (test["breaks"], test["blast"], _event(test) in seconds)
+        for (breaks, _, applies, refused), group in groupby(
+            of_risk, key=lambda test: (test["breaks"], test["blast"], _event(test) in seconds, test["id"] in barred)
         ):
             alike = list(group)
             hours, minutes = divmod(round(begin / 60), 60)
@@ -117,7 +148,8 @@ def _page(
             times = f" ({len(alike)} times)" if len(alike) > 1 else ""
             places = list(dict.fromkeys(map(_where, alike)))
             on = ", ".join(places[:NAMED]) + ", …" * (len(places) > NAMED)
-            harm = _harm(document, alike) if applies else "not applicable as the site is now"
+            idle = "REFUSED, see below" if refused else "not applicable as the site is now"
+            harm = _harm(document, alike) if applies else idle
             yield f" {hours:>2}:{minutes:02}  {', '.join(breaks) or UNSAID} on {on}{times}: {harm}"
 
 
@@ -163,15 +195,60 @@ def _left_out_in_short(document: Row) -> Iterator[str]:
     if counts:
         partial = "; the verdict will be partial" if document.get("not_selected") else ""
         yield f"other tests: {', '.join(counts)}{partial} (-v names them)"
+    unprovable: dict[str, list[str]] = {}
+    for row in document.get("unprovable") or ():
+        unprovable.setdefault(row["reason"], []).append(row["id"])
+    for reason, tests in unprovable.items():
+        yield f"will be NOT PROVEN ({_count(len(tests))}): {reason}"
+        yield f"  tests: {_names(tests)}"
 
 
 def _refused_in_short(refusals: Refusals) -> Iterator[str]:
     """Yield each reason once, with the number of its tests."""
     reasons = Counter(reason for of_test in refusals.values() for reason in of_test)
     for reason, count in reasons.most_common(REASONS):
-        yield f"REFUSED for {count} test{'' if count == 1 else 's'}: {reason}"
+        yield f"REFUSED for {_count(count)}: {reason}"
     if len(reasons) > REASONS:
         yield f"and {len(reasons) - REASONS} more reasons (-v names them)"
+
+
+# --- what is known beforehand
+
+
+def _known(decisions: Decisions, *, details: bool) -> Iterator[str]:
+    """Yield each kind of reason against a test once: its findings, their remedies, and the tests."""
+    kinds = {
+        "would be REFUSED": {name: decision.refused for name, decision in decisions.items()},
+        "may be REFUSED": {name: decision.doubts for name, decision in decisions.items()},
+        "will be REJECTED": {name: decision.predicted for name, decision in decisions.items()},
+    }
+    for word, found in kinds.items():
+        pairs = [(name, finding) for name, findings in found.items() for finding in findings]
+        for code in dict.fromkeys(finding.code for _, finding in pairs):
+            alike = list(dict.fromkeys(finding for _, finding in pairs if finding.code == code))
+            tests = list(dict.fromkeys(name for name, finding in pairs if finding.code == code))
+            yield from _findings(word, alike, details=details)
+            yield f"  tests: {f'all {len(tests)}' if len(tests) == len(decisions) > 1 else _names(tests)}"
+    if any(decision.doubts for decision in decisions.values()):
+        yield "“may be” depends on the node that the run picks for the test, or on work that has to end first"
+
+
+def _findings(word: str, alike: Sequence[Finding], *, details: bool) -> Iterator[str]:
+    """Yield findings with the same code, and then each of their remedies once."""
+    shown = alike if details else alike[:REASONS]
+    yield from (f"{word}: {finding.text}" for finding in shown)
+    if len(alike) > len(shown):
+        yield f"  and {len(alike) - len(shown)} more like these (-v names them)"
+    yield from dict.fromkeys(f"  what to do: {finding.remedy}" for finding in shown if finding.remedy)
+
+
+def _names(tests: Sequence[str]) -> str:
+    """Return the tests as ``-k`` takes them: without their files."""
+    return ", ".join(test.rpartition("::")[2] for test in tests)
+
+
+def _count(tests: int) -> str:
+    return f"{tests} test{'' if tests == 1 else 's'}"
 
 
 # --- each test in detail
@@ -228,26 +305,27 @@ def _guest(guest: Row) -> str:
 def _total(destructive: Sequence[Row], seconds: float, scope: str) -> str:
     silent = sum(not test["expected_seconds"] for test in destructive)
     more = f", and {silent} without an estimate" if silent else ""
-    many = f"{len(destructive)} test{'' if len(destructive) == 1 else 's'} would break something"
-    return f"{many} (scope {scope}), about {length(seconds)} in all{more}"
+    return f"{_count(len(destructive))} would break something (scope {scope}), about {length(seconds)} in all{more}"
 
 
-def _conclusion(
-    destructive: Sequence[Row],
-    refusals: Refusals,
-    approval: str | None,
-    *,
-    simulated: bool,
-    blocked: bool,
-) -> str:
-    refused = sum(bool(refusals.get(test["id"])) for test in destructive)
-    if not destructive:
+def _conclusion(document: Row, refusals: Refusals, decisions: Decisions, approval: str | None, *, blocked: bool) -> str:
+    count = sum(test["destructive"] for test in document["tests"])
+    if not count:
         return "NOTHING would be broken"
-    if refused:
-        return f"REFUSED now: {refused} of {len(destructive)}; nothing was touched"
+    barred = {name for name, decision in decisions.items() if decision.refused}
+    if unconsented := {name for name, reasons in refusals.items() if reasons}:
+        return f"REFUSED now: {len(unconsented | barred)} of {count}; nothing was touched"
     if approval:
         return "REFUSED now: the consent grants it, and the second signature is missing; nothing was touched"
-    if blocked:
+    if blocked or (barred and len(barred) == len(decisions)):
         return "REFUSED now: the consent grants it, and the site is not ready for it; nothing was touched"
-    why = ", because the site is simulated" if simulated else ""
-    return f"GRANTED now: all {len(destructive)}{why}; nothing was touched"
+    counts = {
+        "would be refused": len(barred),
+        "may be refused": sum(bool(decision.doubts) for decision in decisions.values()),
+        "will be rejected": sum(bool(decision.predicted) for decision in decisions.values()),
+    }
+    if known := ", ".join(f"{number} {words}" for words, number in counts.items() if number):
+        return f"NOT ALL CLEAR: of {_count(count)}, {known}; the others are granted; nothing was touched"
+    why = ", because the site is simulated" if document["simulated"] else ""
+    unprovable = f"; {more} more will not be proven" if (more := len(document.get("unprovable") or ())) else ""
+    return f"GRANTED now: all {count}{why}{unprovable}; nothing was touched"

@@ -7,6 +7,8 @@ from collections.abc import Sequence, Set
 from pytest_pveha.errors import PreflightRefused, StopAsked
 from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.faults.fault import Fault
+from pytest_pveha.history import History
+from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.operator import ask_operator
 from pytest_pveha.observe.questions import Terminal
 from pytest_pveha.run.run import Run
@@ -14,10 +16,22 @@ from pytest_pveha.run.run import Run
 STEP = "go-on"
 """The question's name for ``pveha answer``."""
 
+GO_ON = "to go on without being asked, write `after_first_loss: continue` into the inventory's block consent"
+
 
 def losses() -> list[type[Fault]]:
     """Return the faults after which a node is lost."""
     return [fault for fault in by_kind().values() if fault.family == "power" or fault.may_reset]
+
+
+def will_ask(inventory: InventoryFile, history: History) -> bool:
+    """Return whether a run asks after its first loss of a node: the inventory wants that, and no run has proven one."""
+    consent = inventory.model.consent
+    wish = consent.after_first_loss if consent is not None else None
+    if (wish or ("continue" if inventory.simulated else "ask")) == "continue":
+        return False
+    proving = {fault.proves or fault.kind for fault in losses()}
+    return not any(proof.cell.fault in proving for proof in history.proofs)
 
 
 def is_first_loss(run: Run, last: Set[str | None]) -> bool:
@@ -26,14 +40,9 @@ def is_first_loss(run: Run, last: Set[str | None]) -> bool:
     Args:
         last: the ids of the last test and its event.
     """
-    consent, lost = run.declared.model.consent, losses()
-    wish = consent.after_first_loss if consent is not None else None
-    if (wish or ("continue" if run.declared.simulated else "ask")) == "continue":
+    if not will_ask(run.declared, run.asked.history):
         return False
-    proving = {fault.proves or fault.kind for fault in lost}
-    if any(proof.cell.fault in proving for proof in run.asked.history.proofs):
-        return False
-    names = {fault.__name__ for fault in lost}
+    names = {fault.__name__ for fault in losses()}
     types = {line.data["fault"]: line.data["type"] for line in run.journal.lines if line.kind == "fault.plan"}
     hit = {
         line.test
@@ -50,9 +59,8 @@ def refused(run: Run, terminal: Terminal, verdicts: Sequence[str], left: int) ->
         verdicts: what the tests of that loss proved, one line each.
         left: how many tests are left that break something.
     """
-    way = "to go on without being asked, write `after_first_loss: continue` into the inventory's block consent"
     if not terminal.listens:
-        return f"this was the site's first loss of a node, and there is no terminal to ask whether to go on; {way}"
+        return f"this was the site's first loss of a node, and there is no terminal to ask whether to go on; {GO_ON}"
     text = "\n".join(
         [
             "This was the first loss of a node on this site.",

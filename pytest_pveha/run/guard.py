@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Sequence
+from dataclasses import replace
 
 from pytest_pveha.errors import (
     CantTell,
@@ -20,6 +21,7 @@ from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.ha import PASSING, nobody_moves
 from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.run.gate import Gate, site_terms
 from pytest_pveha.run.permission import Permission
 
 PASSES = 60.0
@@ -46,6 +48,8 @@ class Guard:
         self._permission = permission
         self.takes = 0.0
         """Seconds that the present test or event takes."""
+        self.gate = Gate()
+        """What the readiness checks found when they were last asked."""
 
     def allow(self, fault: Fault, target: str) -> None:
         """Raise UnsafeTarget unless the test names that fault, and the consent grants it on that target."""
@@ -102,6 +106,6 @@ class Guard:
 
     @property
     def terms(self) -> Terms:
-        """Facts for the interlock that only the inventory provides."""
-        device = self._inventory.model.quorum_device
-        return Terms(self._inventory.permitted, self._inventory.never_touch, device.algorithm if device else None)
+        """Facts for the interlock that the inventory and the gate provide."""
+        terms = site_terms(self._inventory, self.gate)
+        return replace(terms, permitted=self._inventory.permitted, never_touch=self._inventory.never_touch)

@@ -239,6 +239,11 @@ def _takes_down(declared: Declared) -> bool:
     return not faults or any(fault.may_reset or fault.family in ("power", "maintenance") for fault in faults)
 
 
+def candidates(inventory: InventoryFile, scene: PlanScene, subject: Subject) -> list[str]:
+    """Return what the test can hit before its roles are bound."""
+    return _targets(inventory, scene, None, subject, Hits())
+
+
 def _targets(inventory: InventoryFile, scene: PlanScene, master: str | None, subject: Subject, hits: Hits) -> list[str]:
     """Return the test's target, or all candidates if it isn't known yet."""
     nodes = list(inventory.model.nodes)

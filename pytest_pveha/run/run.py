@@ -52,6 +52,7 @@ from pytest_pveha.record.open_runs import OpenRuns, open_runs
 from pytest_pveha.record.operator_questions import Desk
 from pytest_pveha.run.backup_jobs import wait_for_backups
 from pytest_pveha.run.cluster_hold import ClusterHold
+from pytest_pveha.run.gate import Gate
 from pytest_pveha.run.guard import Guard
 from pytest_pveha.run.heal_register import HealRegister
 from pytest_pveha.run.permission import Permission
@@ -276,7 +277,7 @@ class Run:
         Raises:
             UnsafeTarget: no consent, or the test does not say what it breaks.
             SiteBusy, SiteDirty: another controller has the cluster, or left something on its nodes.
-            PreflightRefused: a readiness check failed, an earlier fault wasn't healed, or the window is too short.
+            PreflightRefused: the gate refuses all, an earlier fault wasn't healed, or the window is too short.
         """
         self._permission.refuse_test()
         try:
@@ -300,9 +301,8 @@ class Run:
         wait_for_backups(self.observer, takes, self._permission.left, self.stop_asked)
         self.guard.takes = takes
         first = self._as_before is None
-        answered = [result for result in self.gate() if result.answer.verdict != "not_there"]
-        found = self.declared.levels.of(finding for result in answered for finding in result.findings)
-        if shut := [finding for finding in found if finding.counts]:
+        self.guard.gate = Gate.of(self.gate(), self.declared)
+        if shut := self.guard.gate.shut:
             raise carrying(PreflightRefused(f"the site isn't ready for faults: {in_words(shut, len(shut))}"), *shut)
         if first:
             self._look_again()

@@ -13,14 +13,15 @@ from pytest_pveha.faults.news import FENCED
 from pytest_pveha.handles.guest import Guests, Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
-from pytest_pveha.judge import Measure, downtime, time_after_return
+from pytest_pveha.judge import Measure, downtime, not_moved, time_after_return
+from pytest_pveha.judge.measures.shutdown_policy import stopped_by_policy
 from pytest_pveha.observe import ha, nodes
 from pytest_pveha.observe.condition import Condition
 from pytest_pveha.observe.observer import READ
 from pytest_pveha.scenario.guest_homes import homes_of
 from pytest_pveha.scenario.objectives import Objective, Objectives
 
-DEFAULT = "conditional"
+DEFAULT, MIGRATE = "conditional", "migrate"
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,16 +51,30 @@ class Policy:
     name: str
     on_reboot: Promise
     on_power_off: Promise
+    required: Promise
+    """What a reboot is held to: the promise of ``migrate`` if the inventory requires it, else ``on_reboot``."""
+    left_behind: Measure
+    """Counts guests that went down with a rebooting node. It only warns, unless they had to migrate."""
 
 
-def policy_of(site: Site, guests: Guests, victim: Node, objectives: Objectives) -> Policy:
+def policy_name(site: Site) -> str:
+    """Read the site's shutdown policy."""
+    option = site.cluster.options(site.clock.deadline(READ), "ha").get("ha", {})
+    return option.get("shutdown_policy", DEFAULT) if isinstance(option, dict) else DEFAULT
+
+
+def policy_of(
+    site: Site, guests: Guests, victim: Node, objectives: Objectives, *, must_migrate: bool = False
+) -> Policy:
     """Return the site's present policy.
+
+    Args:
+        must_migrate: the inventory requires that guests migrate before a reboot.
 
     Raises:
         SiteError: the site has a policy that this version does not know.
     """
-    option = site.cluster.options(site.clock.deadline(READ), "ha").get("ha", {})
-    name = option.get("shutdown_policy", DEFAULT) if isinstance(option, dict) else DEFAULT
+    name = policy_name(site)
     others, home = site.nodes - {victim}, Nodes([victim])
     unfenced, lost = nodes.not_fenced(victim), ha.membership_lost(victim)
     at_home, elsewhere = ha.started(guests, on=home), ha.started(guests, on=others)
@@ -73,11 +88,14 @@ def policy_of(site: Site, guests: Guests, victim: Node, objectives: Objectives) 
         lost, lost, anywhere, nodes.recovered_or_home(guests, victim), downtime(guests), objectives.rto, FENCED
     )
     table = {
-        "migrate": (moved, moved),
+        MIGRATE: (moved, moved),
         "conditional": (frozen, recovered),
         "freeze": (frozen, frozen),
         "failover": (unless_back, recovered),
     }
     if name not in table:
         raise SiteError(f"the shutdown policy is {name!r}; this version knows {', '.join(table)}")
-    return Policy(name, *table[name])
+    on_reboot, on_power_off = table[name]
+    if must_migrate or name == MIGRATE:
+        return Policy(name, on_reboot, on_power_off, moved, not_moved(guests, victim, name))
+    return Policy(name, on_reboot, on_power_off, on_reboot, stopped_by_policy(guests, victim, name))

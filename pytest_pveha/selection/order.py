@@ -12,6 +12,7 @@ from pytest_pveha.faults.network import Partition
 from pytest_pveha.history import History, plain
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.selection.suite_test import SuiteTest
+from pytest_pveha.terms.finding import Finding, define
 
 
 class Risk(IntEnum):
@@ -136,7 +137,27 @@ def nights(
     return [in_order(night, accepted) for night in plans]
 
 
-def safer_failure(test: SuiteTest, verdicts: Sequence[tuple[SuiteTest, str]]) -> str | None:
+SAFER_TEST_FAILED = define(
+    "safer-test-failed",
+    "{test} was {verdict}, and {risk} is riskier than {lesser}",
+    "Correct what that test found, or accept the risk with a waiver for it",
+    "unsafe",
+)
+RESTORE_FAILED = define(
+    "required-restore-failed",
+    "the site requires a proven restore before a node is lost (backup.restore.required), and {test} was {verdict}",
+    "Correct what that test found",
+    "unsafe",
+)
+RESTORE_UNTRIED = define(
+    "required-restore-untried",
+    "the site requires a proven restore before a node is lost (backup.restore.required), and no run has proven one",
+    "Run the restore tests first, with `-k restored`",
+    "unsafe",
+)
+
+
+def safer_failure(test: SuiteTest, verdicts: Sequence[tuple[SuiteTest, str]]) -> Finding | None:
     """Return why the test is too risky now: a test that takes less away was not accepted. None if it may run.
 
     This applies from the loss of a node upwards. A test that is not proven doesn't count: it didn't run. Nor does a
@@ -149,16 +170,15 @@ def safer_failure(test: SuiteTest, verdicts: Sequence[tuple[SuiteTest, str]]) ->
     if mine < Risk.NODE:
         return None
     for earlier, verdict in verdicts:
-        unsafe = ("dirty",) if risk(earlier) is Risk.RESTORE else ("rejected", "invalid", "inconclusive", "dirty")
-        if Risk.NOTHING < risk(earlier) < mine and verdict in unsafe:
-            return (
-                f"{earlier.id} was {verdict}, and {mine} is riskier than {risk(earlier)}; correct that first, or "
-                "accept the risk with a waiver"
-            )
+        if verdict not in ("rejected", "invalid", "inconclusive", "dirty"):
+            continue
+        lesser = risk(earlier)
+        if Risk.NOTHING < lesser < mine and (lesser is not Risk.RESTORE or verdict == "dirty"):
+            return SAFER_TEST_FAILED(test=earlier.id, verdict=verdict, risk=str(mine), lesser=str(lesser))
     return None
 
 
-def restore_unproven(test: SuiteTest, verdicts: Sequence[tuple[SuiteTest, str]], history: History) -> str | None:
+def restore_unproven(test: SuiteTest, verdicts: Sequence[tuple[SuiteTest, str]], history: History) -> Finding | None:
     """Return why the test may not take a node down on a site that requires a proven restore. None if it may run.
 
     All restores of this run must be accepted. A run without any needs an earlier one that was.
@@ -171,9 +191,9 @@ def restore_unproven(test: SuiteTest, verdicts: Sequence[tuple[SuiteTest, str]],
     tried = [(earlier, verdict) for earlier, verdict in verdicts if risk(earlier) is Risk.RESTORE]
     for earlier, verdict in tried:
         if verdict not in ("accepted", "not applicable", "waived"):
-            return f"{earlier.id} was {verdict}, and the site requires a proven restore (backup.restore.required)"
+            return RESTORE_FAILED(test=earlier.id, verdict=verdict)
     if "accepted" in (verdict for _, verdict in tried):
         return None
     if any(proof.cell.fault == GuestRestored.kind for proof in history.proofs):
         return None
-    return "no run has proven a restore, which the site requires (backup.restore.required); run suites/backup first"
+    return RESTORE_UNTRIED()

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.judge import downtime, not_moved, unmet, write_stall
+from pytest_pveha.judge import unmet, write_stall
 from pytest_pveha.observe import ha
 from pytest_pveha.observe import nodes as node
 
@@ -41,7 +41,7 @@ def test_clean_power_off(victim, residents, policy, nodes, guests, faults, run, 
 @pytest.mark.roles("other")
 @pytest.mark.needs(losses=1)
 def test_guests_move_before_a_reboot(victim, residents, policy, clean_reboot, guests, run, objectives):
-    """Before a node reboots cleanly, HA moves its guests to other nodes, and VMs without an interruption."""
-    run.claim(not_moved(residents, victim, policy.name), none=True)
-    run.claim(downtime(residents), at_most=objectives.live)
+    """Before a node reboots cleanly, HA migrates its guests if the shutdown policy or the inventory requires it."""
+    run.claim(policy.left_behind, none=True)
+    run.claim(policy.required.outage, at_most=policy.required.limit)
     run.claim(write_stall(guests), at_most=objectives.write_stall)

@@ -170,12 +170,11 @@ backup: {storage: pbs1, restore: {ids: [9000, 9009], storage: local-lvm}}
 
 
 STUMBLES = {
-    "The interlock lets a test break something now: under way: vm:105 is locked (backup)": True,
-    "The evidence will be signed: not yet: signing key": False,
-    "The runbook exists and was acknowledged in time: no-book.md cannot be read": False,
-    "The inventory promises a time for restores: none, so": False,
+    "The evidence will be signed: not yet: signing key",
+    "The runbook exists and was acknowledged in time: no-book.md cannot be read",
+    "The inventory promises a time for restores: none, so",
 }
-"""What is said of that site, and whether tests are refused for it."""
+"""What that site lacks, although no test is refused for it."""
 
 
 def test_what_a_run_would_stumble_over_is_said_before(shell: Shell) -> None:
@@ -186,15 +185,16 @@ def test_what_a_run_would_stumble_over_is_said_before(shell: Shell) -> None:
     found = done.starting("NO")
     for said in STUMBLES:
         assert sum(f"NO          {said}" in line for line in found) == 1, said
-    assert len(found) == len(STUMBLES)
-    assert done.lines[-1].endswith("destructive tests will be refused")
+    assert len(found) == len(STUMBLES) + 2  # the backup's task, and its lock
+    assert "destructive tests will be refused unless" in done.lines[-1]
 
     test = ROOT / "suites" / "nodes" / "test_power_loss.py"
     planned = shell.pveha("plan", path, "--scope", "one-per-role", f"{test}::test_power_loss_of_one_node")
     assert planned.code == 1
-    for said, refuses in STUMBLES.items():
-        assert f"{'would be REFUSED' if refuses else 'would not be proven'}: {said}" in planned.out
-    assert "REFUSED now: the consent grants it, and the site is not ready for it" in planned.out
+    for said in STUMBLES:
+        assert f"would not be proven: {said}" in planned.out
+    assert "may be REFUSED: vm:105 is locked" in planned.out
+    assert "GRANTED" not in planned.out
 
 
 def test_a_guest_that_our_token_may_not_see_is_said_and_planned_for(shell: Shell) -> None:

@@ -12,6 +12,7 @@ from unittest import mock
 
 import pytest
 import whole_run
+from known_site import Wanted
 from refusing import (
     Meanwhile,
     Refused,
@@ -32,7 +33,7 @@ from pytest_pveha.errors import PreflightRefused, ProtocolError
 from pytest_pveha.faults.catalogue import Faults
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.network import cut_links
-from pytest_pveha.faults.safety.interlock import RULES, SiteSurvey
+from pytest_pveha.faults.safety.interlock import SiteSurvey
 from pytest_pveha.handles.ceph.daemon import OsdDaemon
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node
@@ -42,7 +43,6 @@ from pytest_pveha.record.journal import Line, read
 from pytest_pveha.run import guard
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.objectives import Objectives
-from tests.mutants import test_planted_defects as defects
 from tests.storage_sites import REPLICATED, ZFS
 
 POWER_LOSS = whole_run.ROOT / "suites" / "nodes" / "test_power_loss.py"
@@ -236,9 +236,8 @@ UNFIT = {
 REFUSED = {
     "HA that somebody has disarmed since": Refused(
         "full disks",
-        "armed",
         cut("pve2"),
-        r"HA is disarmed: nothing would be fenced or recovered; type `ha-manager crm-command arm-ha`",
+        Wanted("ha-is-disarmed"),
         meanwhile=by_hand(
             "pve1",
             ("ha-manager", "crm-command", "disarm-ha", "freeze"),
@@ -248,9 +247,8 @@ REFUSED = {
     ),
     "a node that somebody has put into maintenance since": Refused(
         "full disks",
-        "maintenance",
         cut("pve2"),
-        r"maintenance: pve3 is in it, so nothing would be recovered there; type `ha-manager crm-command node-mainten",
+        Wanted("survivor-in-maintenance", "pve3"),
         meanwhile=by_hand(
             "pve1",
             ("ha-manager", "crm-command", "node-maintenance", "enable", "pve3"),
@@ -260,211 +258,177 @@ REFUSED = {
     ),
     "a flag that somebody has set since": Refused(
         "full disks",
-        "flags",
         cut("pve2"),
-        r"Ceph: noout is set, so it would not heal itself; `ceph osd unset noout`",
+        Wanted("ceph-flag-stops-healing", fields={"flag": "noout"}),
         meanwhile=by_hand("pve1", ("ceph", "osd", "set", "noout"), ("ceph", "osd", "unset", "noout")),
     ),
     "copies that are lacking since": Refused(
         "full disks",
-        "clean",
         cut("pve2"),
-        r"Ceph: not all placement groups are active\+clean \(\d+ active\+undersized(\+degraded)?",
+        Wanted("ceph-still-recovering"),
         meanwhile=by_hand("pve1", ("systemctl", "stop", "ceph-osd@0"), ("systemctl", "start", "ceph-osd@0"), wait=60),
     ),
     "a rebuild that does not fit": Refused(
         "full disks",
-        "room",
         lost_osd(0, "pve1"),
-        r"Ceph: rebuilding \S+ GiB of OSDs 0 would fill the fullest of the others to \d+%, and at 90% the rebuild",
+        Wanted("ceph-rebuild-too-big", fields={"osds": [0]}),
         "osd-lost",
     ),
     # 90 % of 16 GiB less what is used leaves each survivor 11.2 GiB: enough together, and not for the one of 18 GiB
     "memory too small": Refused(
         "crowded",
-        "memory",
         cut("pve1"),
-        r"memory: the HA guests of pve1 need 22\.0 GiB; largest first, vm:101 \(18\.0 GiB\) fits nowhere any more: "
-        r"pve2 11\.2 GiB, pve3 11\.2 GiB left",
+        Wanted("no-memory-left", "vm:101"),
     ),
     "a token that is given up late": Refused(
         "slow ring",
-        "membership_time",
         cut("pve2"),
-        r"membership: 2\.2 × token 19 s \+ 10 s = 51\.8 s, not below 50 s: .*lower totem\.token_coefficient",
+        Wanted("membership-too-slow", fields={"seconds": 51.8}),
     ),
     "one of two": Refused(
         "two nodes",
-        "enough",
         cut("pve2"),
-        r"votes: 2 present − 1 of pve2 = 1, and 2 of 2 are needed: the rest would lose quorum and reset itself",
+        Wanted("votes-too-few", "pve2", {"left": 1, "needed": 2}),
     ),
     "two halves": Refused(
         "two-node mode",
-        "two_halves",
         partition("pve2"),
-        r"votes: in two-node mode each half stays quorate by itself when they are cut from each other",
+        Wanted("two-node-split"),
         "partition",
     ),
     "guest never to be touched": Refused(
         "crowded",
-        "never_touch",
         cut("pve1"),
-        r"never_touch: vm:102 would be reached, and `consent\.never_touch` names it",
+        Wanted("never-touch", "vm:102"),
     ),
     "guest that nobody named": Refused(
         "crowded",
-        "bystanders",
         cut("pve1"),
-        r"guests: vm:108 on pve1 would go down, and neither `guests:` names it nor does `consent\.bystanders`",
+        Wanted("bystander-would-go-down", "vm:108"),
     ),
     "guest that we are not shown": Refused(
         "many hands",
-        "unseen",
         cut("pve2"),
-        r"guests: vm:109 on pve2 runs there, and the API does not show it to our token, so nobody can tell whether it",
+        Wanted("guest-hidden-from-token", "vm:109"),
     ),
     "writes of a guest that nobody named": Refused(
         "crowded",
-        "hung",
         silence("shared"),
-        r"guests: the writes of vm:108 would hang, and neither `guests:` names it nor does `consent\.bystanders`",
+        Wanted("bystander-would-hang", "vm:108"),
         "storage-cut",
     ),
     "quorum device that nobody described": Refused(
         "many hands",
-        "override",
         cut("pve2"),
-        r"votes: a quorum device votes on this cluster, and the inventory has no `quorum_device`; describe it",
+        Wanted("quorum-device-undescribed"),
     ),
     "OSDs that may not stop": Refused(
         "many hands",
-        "stoppable",
         cut("pve1"),
-        r"Ceph: `ceph osd ok-to-stop 0 1` \(all of pve1\) says no: .*unsafe to stop osd\(s\) at this time \(129 PGs",
+        Wanted("ceph-not-ok-to-stop", "pve1", {"osds": [0, 1]}),
     ),
     "one mon of two": Refused(
         "many hands",
-        "mons",
         cut("pve1"),
-        r"Ceph: 2 mons in quorum − 1 of pve1 = 1, and 2 of 2 are needed: no data would be served",
+        Wanted("ceph-mons-too-few", "pve1"),
     ),
     "clocks that differ": Refused(
         "many hands",
-        "clocks",
         cut("pve1"),
-        r"clocks: pve2 is ahead of pve3 by 1\.[56] s, more than 1 s; `chronyc tracking`",
+        Wanted("clocks-apart", fields={"ahead": "pve2", "behind": "pve3"}),
     ),
     "a token that may not put it back": Refused(
         "many hands",
-        "privileges",
         cut("pve2"),
-        r"token: our API token has not Sys\.Console on / \(to have HA bring its services back\); VM\.PowerMgmt on "
-        r"/vms/103, /vms/104 \(to start a guest again that ran\); add that to a role",
+        Wanted("token-lacks-privilege", fields={"privilege": "VM.PowerMgmt", "paths": ["/vms/103", "/vms/104"]}),
     ),
     "a token that may not reboot": Refused(
         "many hands",
-        "privileges",
         reboot("pve2"),
-        r"; Sys\.PowerMgmt on /nodes/pve2 \(to have a node go down in good order\); VM\.PowerMgmt",
+        Wanted("token-lacks-privilege", fields={"privilege": "Sys.PowerMgmt", "paths": ["/nodes/pve2"]}),
         "clean-reboot",
     ),
     "the way to the others": Refused(
         "many hands",
-        "way",
         cut("pve3"),
-        r"way: pve1 sees us come from 10\.99\.0\.13, which is pve3: with pve3 our way to pve1 is lost",
+        Wanted("route-through-victim", "pve3", {"node": "pve1"}),
     ),
     "nobody else answers": Refused(
         "sound",
-        "sight",
         cut("pve1"),
-        r"sight: only pve1 answered over SSH, and nobody outside of pve1: what would happen could be neither seen nor",
+        Wanted("no-survivor-responds", fields={"protocol": "SSH"}),
         meanwhile=without_ssh("pve2", "pve3"),
     ),
     "nobody else lets us ask": Refused(
         "sound",
-        "sight",
         cut("pve1"),
-        r"sight: only pve1 answered over API, and nobody outside of pve1: what would happen could be neither seen nor",
+        Wanted("no-survivor-responds", fields={"protocol": "API"}),
         meanwhile=firewalled("pve2", "pve3"),
     ),
     "watchdog with clients": Refused(
         "sound",
-        "watchdog",
         restart("pve2", "watchdog-mux"),
-        r"watchdog: that of pve2 is held open by the HA daemons \(/run/watchdog-mux\.active\), so ending watchdog-mux",
+        Wanted("watchdog-in-use", "pve2"),
         "service-restarted",
     ),
     "watchdog whose clients are not seen": Refused(
         "sound",
-        "watchdog",
         restart("pve3", "watchdog-mux"),
-        r"watchdog: that of pve3 may be held open \(/run/watchdog-mux\.active\), so ending watchdog-mux resets the",
+        Wanted("watchdog-use-unknown", "pve3"),
         "service-restarted",
         meanwhile=no_answer_of_clients,
     ),
     "cut that outlasts a watchdog": Refused(
         "sound",
-        "brief",
         brief("pve2", 45),
-        r"watchdogs: the nodes undo this cut after 45\.0 s, and are one ring again up to \d\.\d s later; a watchdog",
+        Wanted("cut-outlasts-watchdog", fields={"seconds": 45}),
         "partition",
     ),
     "no room for a copy": Refused(
         "backups nobody can use",
-        "space",
         restored("vm:101"),
-        r"space: 0\.0 GiB used \+ 8\.0 GiB to restore is not below 85% of the 9\.0 GiB of storage local-lvm",
+        Wanted("restore-no-space", "vm:101", {"storage": "local-lvm"}),
         "guest-restored",
     ),
     "no memory for a copy": Refused(
         "backups nobody can use",
-        "copy_memory",
         restored("vm:101"),
-        r"memory: the copy needs 18\.0 GiB, and pve\d has \d+\.\d GiB left; name another node",
+        Wanted("restore-no-memory", "vm:101"),
         "guest-restored",
     ),
     "a replica that is gone": Refused(
         "tidy",
-        "replicas",
         cut("pve1"),
-        r"replication: HA may start vm:101 of pve1 on pve2, where no replica of it is; wait until its job has run",
+        Wanted("no-replica-there", "vm:101"),
     ),
     "a backup that is known to be broken": Refused(
         "backups nobody can use",
-        "restorable",
         restored("vm:103"),
-        r"backup: pbs1:backup/vm/103/\S+ was verified and is broken, so nothing is proven by restoring it",
+        Wanted("restore-backup-broken", "vm:103"),
         "guest-restored",
     ),
     "guest on its way": Refused(
         "sound",
-        "busy",
         cut("pve1"),
-        r"under way: .*vm:105 is in HA state migrate; wait until that has ended",
+        Wanted("ha-at-work", "vm:105"),
         meanwhile=moving,
     ),
     "guest that HA gave up": Refused(
         "sound",
-        "given_up",
         cut("pve1"),
-        r"HA: it gave up vm:106 \(state error\) and would do nothing more for it; repair it, then `ha-manager set SID",
+        Wanted("ha-gave-up", "vm:106"),
         meanwhile=given_up,
     ),
 }
 
 
-def test_every_rule_refuses_on_a_running_site() -> None:
-    """No rule of the interlock is without a run that shows its words, here or among the planted defects."""
-    shown = {each.rule for each in REFUSED.values()} | {catch.rule for catch in defects.REFUSED.values()}
-    assert shown == {rule.__name__ for rule in RULES}
+def test_every_site_has_a_refusal() -> None:
     assert {each.site for each in REFUSED.values()} == UNFIT.keys()
 
 
 @pytest.mark.parametrize("site", UNFIT)
 def test_a_site_that_would_not_survive_is_not_broken(site: str) -> None:
-    """Each wish is refused by the rule that is about it, with its figures; nothing was planned and nothing injected."""
+    """Each wish is refused by its objection, with its figures; nothing was planned and nothing injected."""
     with whole_run.place() as here:
         refuses(here, UNFIT[site], {name: each for name, each in REFUSED.items() if each.site == site})
 

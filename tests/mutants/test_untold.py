@@ -2,19 +2,18 @@
 
 from __future__ import annotations
 
-import ast
-import re
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import Any
 
 import pytest
 import whole_run
+from known_site import Wanted
 from refusing import Meanwhile, Refused, Unfit, Wish, by_hand, cut, refuses, typed, without_ssh
 
 from pytest_pveha.faults.catalogue import Faults
 from pytest_pveha.faults.fault import QuorumLoss, Reach, Restoring
-from pytest_pveha.faults.safety.interlock import RULES
+from pytest_pveha.faults.safety.objections.codes import CAUSES
 from pytest_pveha.handles.site import Site
 from tests.mutants import test_planted_defects as defects
 from tests.mutants.test_refusals import REFUSED, restored
@@ -118,113 +117,97 @@ SITES = {
 UNTOLD = {
     "OSDs of which nobody can ask": Refused(
         "Ceph",
-        "stoppable",
         cut("pve1"),
-        r"Ceph: whether OSDs 0 1 of pve1 may stop cannot be told: no other node answered `ceph osd ok-to-stop`",
+        Wanted("ceph-ok-to-stop-unknown", "pve1"),
         meanwhile=without_ssh("pve2", "pve3"),
     ),
     "maps that nobody tells": Refused(
         "Ceph",
-        "room",
         cut("pve1"),
-        r"Ceph: its maps could not be read, so it cannot be told what would be left",
+        Wanted("ceph-maps-unknown"),
         meanwhile=without_ssh("pve1", "pve2", "pve3"),
     ),
     "the last copies": Refused(
         "Ceph",
-        "clean",
         beside(Reach(frozenset({"pve2"})), Reach(frozenset({"pve1"}))),
-        r"Ceph: with what is broken already \(.+\), what would be left does not suffice: ",
+        Wanted("ceph-last-copies"),
         meanwhile=both(stopped("pve1", "ceph-osd@0"), stopped("pve1", "ceph-osd@1")),
     ),
     "clocks that cannot be read": Refused(
         "Ceph",
-        "clocks",
         cut("pve1"),
-        r"clocks: that of pve2 could not be read; repair SSH to it",
+        Wanted("clock-unknown", "pve2"),
         meanwhile=without_ssh("pve2"),
     ),
     "a configuration that cannot be read": Refused(
         "Ceph",
-        "config",
         cut("pve1"),
-        r"corosync\.conf: that of pve2 could not be read; repair SSH to it",
+        Wanted("node-corosync-conf-unknown", "pve2"),
         meanwhile=without_ssh("pve2"),
     ),
     "no configuration to compare with": Refused(
         "plain",
-        "config",
         cut("pve1"),
-        r"corosync\.conf: the cluster's copy could not be read, so it cannot be told",
+        Wanted("cluster-corosync-conf-unknown"),
         meanwhile=without_ssh("pve1", "pve2", "pve3"),
     ),
     "votes that nobody counts": Refused(
         "plain",
-        "enough",
         cut("pve1"),
-        r"votes: no node says what it counts, so it cannot be told what would be left",
+        Wanted("votes-unknown"),
         meanwhile=without_ssh("pve1", "pve2", "pve3"),
     ),
     "a cluster without quorum": Refused(
         "two",
-        "enough",
         cut("pve1"),
-        r"the cluster is not quorate now \(1 of 2 votes\)",
+        Wanted("not-quorate-now", fields={"present": 1, "expected": 2}),
         meanwhile=both(stopped("pve1", "pveproxy"), stopped("pve1", "corosync")),
     ),
     "a device that is needed": Refused(
         "two and a device",
-        "enough",
         beside(Reach(frozenset(), costs_membership=False, quorum=QuorumLoss(device=True))),
-        r"votes: 1 are left without the quorum device's, and 2 are needed",
+        Wanted("quorum-device-needed", fields={"left": 1, "needed": 2}),
         meanwhile=both(stopped("pve1", "pveproxy"), stopped("pve1", "corosync")),
     ),
     "a device that is waited for": Refused(
         "five and a device",
-        "membership_time",
         cut("pve1"),
-        r"membership: 2\.2 × token [\d.]+ s \+ 10 s \+ 30 s \(a qdevice is configured and not connected\) = 5\d\.\d s",
+        Wanted("membership-too-slow"),
         meanwhile=unreachable(5403, *(f"pve{number}" for number in range(1, 6))),
     ),
     "a way that is not told": Refused(
         "plain",
-        "way",
         cut("pve1"),
-        r"way: pve2 did not tell from where it sees us come, so what is on our way is not",
+        Wanted("route-unknown", "pve2"),
     ),
     "a guest that may run nowhere else": Refused(
         "plain",
-        "memory",
         cut("pve1"),
-        r"rules: vm:101 of pve1 may run on none of the survivors \(pve2, pve3\), so HA could not recover it",
+        Wanted("no-node-allowed", "vm:101"),
     ),
     "a key that is gone": Refused(
         "installed anew",
-        "restorable",
         restored("vm:101"),
-        r"key: pbs1:\S+ is encrypted, and pve\d has no key \(/etc/pve/priv/storage\): without it no backup can be read",
+        Wanted("restore-no-key"),
         "guest-restored",
     ),
     "a key that cannot be looked for": Refused(
         "encrypted",
-        "restorable",
         copy(),
-        r"key: whether the cluster has the key of pbs1:\S+ cannot be told; repair SSH to pve\d",
+        Wanted("restore-key-unknown"),
         "guest-restored",
         meanwhile=without_ssh("pve1", "pve2", "pve3"),
     ),
     "a backup that is gone": Refused(
         "encrypted",
-        "restorable",
         copy("pbs1:backup/vm/101/2001-01-01T00:00:00Z"),
-        r"backup: pbs1:backup/vm/101/2001-01-01T00:00:00Z is not to be seen any more",
+        Wanted("restore-backup-gone", "vm:101"),
         "guest-restored",
     ),
     "a storage that does not say how full it is": Refused(
         "on iSCSI",
-        "space",
         copy(storage="vault"),
-        r"space: how full storage vault is cannot be told on pve1; is it active there\?",
+        Wanted("restore-space-unknown", "pve1", {"storage": "vault"}),
         "guest-restored",
     ),
 }
@@ -232,58 +215,16 @@ UNTOLD = {
 
 @pytest.mark.parametrize("site", SITES)
 def test_what_cannot_be_told_is_not_broken(site: str) -> None:
-    """Each wish is refused by the rule that is about it, in its words; nothing was planned and nothing injected."""
+    """Each wish is refused by its objection; nothing was planned and nothing injected."""
     with whole_run.place() as here:
         refuses(here, SITES[site], {name: each for name, each in UNTOLD.items() if each.site == site})
 
 
-RULE_NAMES = {rule.__name__ for rule in RULES}
-
-
-# --- none is left out -------------------------------------------------------------------------------------------------
-
-ENOUGH = 20
-"""So many characters of an objection's own words are enough to know it by."""
-ELSEWHERE = {
-    "is known to ±": "tests/unit/faults/test_interlock.py",
-    "whether it is armed cannot be told": "tests/unit/faults/test_interlock.py",
-}
-"""Words that no simulated site provokes: its SSH is never slow, and its HA manager always says whether it is armed."""
-
-
-def objections() -> dict[tuple[str, int], str]:
-    """Every text with which a rule of the interlock objects, by its file and line; a NUL for each part filled in."""
-    found = {}
-    for file in sorted((whole_run.ROOT / "pytest_pveha" / "faults" / "safety" / "objections").glob("*.py")):
-        rules = [each for each in ast.parse(file.read_text()).body if getattr(each, "name", "") in RULE_NAMES]
-        for answer in (node for rule in rules for node in ast.walk(rule) if isinstance(node, ast.Return)):
-            texts = [answer.value.body, answer.value.orelse] if isinstance(answer.value, ast.IfExp) else [answer.value]
-            for text in texts:
-                parts = text.values if isinstance(text, ast.JoinedStr) else [text]
-                words = [str(part.value) if isinstance(part, ast.Constant) else "\0" for part in parts]
-                if len("".join(words)) > ENOUGH:
-                    found[file.name, answer.lineno] = "".join(words)
-    return found
-
-
-def is_shown(text: str, words: str) -> bool:
-    """Whether those words, which may leave something out, are the objection's, part for part."""
-    at = known = 0
-    for part in text.split("\0"):
-        found = words.find(part, at)
-        if found < 0:  # they end, or leave something out, within it
-            begun = (size for size in range(len(part), 0, -1) if part[:size] in words[at:])
-            return known + next(begun, 0) >= ENOUGH
-        at, known = found + len(part), known + len(part)
-    return True
+ELSEWHERE = {"clock-too-vague", "ha-armed-unknown", "survival-unknown", "ha-rule-not-understood", "stale-lock"}
+"""Objections that unit tests show, or tests/plugin/test_plan_is_true.py."""
 
 
 def test_every_objection_is_shown_by_a_running_site() -> None:
-    """Not each rule alone: each of its texts."""
-    examples = [*REFUSED.values(), *UNTOLD.values(), *defects.REFUSED.values()]
-    words = [re.sub(r"\\(.)", r"\1", each.words if isinstance(each, Refused) else each.cause) for each in examples]
-    texts = objections().values()
-    assert len(texts) > 40
-    unshown = [text for text in texts if not any(is_shown(text, example) for example in words)]
-    assert [text for text in unshown if not any(known in text for known in ELSEWHERE)] == []
-    assert all(any(known in text for text in unshown) for known in ELSEWHERE)
+    planted = {catch.finds for catch in defects.REFUSED.values()} | {"task-under-way"}  # a backup has both codes
+    shown = {each.wanted.code for each in (*REFUSED.values(), *UNTOLD.values())} | planted
+    assert CAUSES.keys() - shown == ELSEWHERE

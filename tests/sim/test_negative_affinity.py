@@ -80,12 +80,12 @@ def objection(rules: Rules, lost: str, online: tuple[str, ...] = NODES) -> str |
     )
     for asked in ("moving", "candidates", "unplaceable"):
         vars(survey).pop(asked, None)
-    return memory(survey, Reach(frozenset({lost})))
+    return next((finding.code for finding in memory(survey, Reach(frozenset({lost})))), None)
 
 
 def test_the_interlock_counts_on_the_other_nodes_alone() -> None:
     assert objection(read(NEVER), "pve1", ("pve1", "pve2")) is None
-    assert "may run on none of the survivors" in str(objection(read(NEVER), "pve1", ("pve1", "pve3")))
+    assert objection(read(NEVER), "pve1", ("pve1", "pve3")) == "no-node-allowed"
 
 
 def test_simulated_ha_avoids_the_node() -> None:
@@ -119,7 +119,7 @@ def test_an_unknown_setting_is_cant_tell_for_its_guests_alone(setting: dict[str,
         "rules": ("yes", True),
         "rules-known": ("cant_tell", False),
     }
-    assert f"{next(iter(setting))}=" in str(objection(rules, "pve1"))
+    assert objection(rules, "pve1") == "ha-rule-not-understood"
     assert objection(rules, "pve3") is None
     assert by_the_rules(Guests([FIRST])).ask(observer(rules)).verdict == "cant_tell"
     assert by_the_rules(Guests([THIRD])).ask(observer(rules)).verdict == "yes"

@@ -1,6 +1,6 @@
 """Healthy sites of many kinds pass the suites of planned downtime and failback: each shutdown policy, rules, groups.
 
-The default site, which migrates, is played whole in tests/mutants.
+The default site is played whole in tests/mutants.
 """
 
 from __future__ import annotations
@@ -51,15 +51,12 @@ def verdicts(outcome: Outcome) -> dict[str, str]:
 @pytest.mark.parametrize("policy", ["conditional", *(pytest.param(p, marks=pytest.mark.proof) for p in OTHERS)])
 @pytest.mark.slow
 def test_a_policy_without_migration_keeps_what_it_promises(policy: str) -> None:
-    """Everything but the claim that guests move, which that site's owner has waived."""
-    waiver = {"test": MOVES, "reason": f"the policy is {policy}", "owner": "ha-team", "expires": "2099-01-01"}
-    outcome = green("test_clean_reboot.py", "-k", "other", blocks={"waivers": [waiver]}, shutdown_policy=policy)
-    assert verdicts(outcome) == {
-        "gate": "accepted",
-        "test_clean_reboot": "accepted",
-        "test_clean_power_off": "accepted",
-        "test_guests_move_before_a_reboot": "waived",
-    }
+    """All tests are accepted, and the one about migration warns."""
+    outcome = green("test_clean_reboot.py", "-k", "other", shutdown_policy=policy)
+    assert set(verdicts(outcome).values()) == {"accepted"}
+    (moves,) = (test for test in outcome.verdict["tests"] if test["id"].startswith(MOVES))
+    found = [(one["code"], one["level"], one["fields"]["policy"]) for one in moves["findings"]]
+    assert found == [("stopped_by_policy", "warning", policy)]
 
 
 @pytest.mark.proof

@@ -48,8 +48,6 @@ RESTARTS = f"{ROLLING}::test_rolling_restart_of_ha"
 
 OUT_OF_SCOPE = re.compile(r"^not applicable: (suites/\S+): (.*)$", re.MULTILINE)
 """What a run says of each test that does not apply, where none is left to run."""
-PROMISES_NO_MOVE = {"nodes/test_clean_reboot.py::test_guests_move_before_a_reboot": "rejected"}
-"""What is claimed there, policy ``migrate`` alone promises: under another one a site is right to miss it."""
 
 
 SAID_ON_SITE = {
@@ -181,8 +179,7 @@ class Variant:
             return frozenset({"not proven"})
         if {plain, plain.partition("::")[0]} & self.lacks:
             return frozenset({"not applicable"})
-        policy = self.simulator.get("shutdown_policy", "migrate")
-        may = {**(PROMISES_NO_MOVE if policy != "migrate" else {}), **self.may}
+        may = self.may
         other = may.get(test.removeprefix("suites/")) or may.get(plain) or may.get(plain.partition("::")[0])
         if plain in MOVED and {"rules", "groups"} & self.simulator.keys():
             return GOOD | {"not applicable", other or "not applicable"}

@@ -13,12 +13,13 @@ from dataclasses import replace
 from pytest_pveha.errors import PreflightRefused, SiteError
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.objections import backups, data, guests, manager, ourselves, votes
+from pytest_pveha.faults.safety.objections.codes import Cause, Objections, objection
 from pytest_pveha.faults.safety.objections.words import listed, target
+from pytest_pveha.terms.finding import Finding, carrying, in_words
 
 
 class SiteSurvey(
     votes.VoteSurvey,
-    guests.GuestSurvey,
     data.CephSurvey,
     manager.ManagerSurvey,
     ourselves.OwnSurvey,
@@ -27,7 +28,7 @@ class SiteSurvey(
     """The site before one fault, as all rules together need it."""
 
 
-Rule = Callable[[SiteSurvey, Reach], str | None]
+Rule = Callable[[SiteSurvey, Reach], Objections]
 
 LEFT: tuple[Rule, ...] = (
     votes.enough, votes.membership_time, manager.maintenance, guests.memory, guests.replicas,
@@ -37,7 +38,7 @@ LEFT: tuple[Rule, ...] = (
 
 NOW: tuple[Rule, ...] = (
     votes.two_halves, votes.override, votes.config, votes.brief, manager.armed,
-    guests.never_touch, guests.bystanders, guests.unseen, guests.hung, guests.paused,
+    guests.unfit, guests.never_touch, guests.bystanders, guests.unseen, guests.hung, guests.paused,
     manager.busy, manager.given_up, manager.clocks, ourselves.controller, ourselves.privileges, manager.watchdog,
     backups.space, backups.copy_memory, backups.restorable,
 )  # fmt: skip
@@ -46,7 +47,15 @@ RULES = LEFT + NOW
 """All rules. For each a whole run shows its objection (tests/mutants/test_refusals.py)."""
 
 
-def objections(survey: SiteSurvey, reach: Reach, standing: Sequence[Reach] = ()) -> list[str]:
+UNANSWERED = objection(
+    "survival-unknown",
+    "we can't tell whether the site would survive the fault",
+    "Run “pveha check”, which shows what doesn't respond",
+    Cause.UNKNOWN,
+)
+
+
+def objections(survey: SiteSurvey, reach: Reach, standing: Sequence[Reach] = ()) -> list[Finding]:
     """Return the objections to this fault now; none if it may be injected.
 
     Where the cluster decides which of several sides is lost, the rules are asked about each side.
@@ -57,14 +66,14 @@ def objections(survey: SiteSurvey, reach: Reach, standing: Sequence[Reach] = ())
     Raises:
         SiteError: the cluster did not answer a question.
     """
-    texts = [
-        text
+    findings = [
+        finding
         for rules, whole in ((LEFT, reach.beside(standing)), (NOW, reach))
         for side in [replace(whole, nodes=nodes, sides=()) for nodes in whole.sides] or [whole]
         for rule in rules
-        if (text := rule(survey, side)) is not None
+        for finding in rule(survey, side)
     ]
-    return list(dict.fromkeys(texts))
+    return list(dict.fromkeys(findings))
 
 
 def losses(survey: SiteSurvey, reach: Reach) -> str | None:
@@ -88,16 +97,20 @@ def interlock(look: Callable[[Reach], SiteSurvey], reach: Reach, standing: Seque
     """Return only if the site survives the fault as it is now, beside what is broken already.
 
     Raises:
-        PreflightRefused: the site would not survive it, or that cannot be told. Nothing was touched.
+        PreflightRefused: the site would not survive it, or that cannot be told. It carries the objections. Nothing
+            was touched.
     """
     try:
         survey = look(reach.beside(standing))
-        texts = objections(survey, reach, standing)
+        findings = objections(survey, reach, standing)
     except SiteError as error:
-        raise PreflightRefused(
-            f"whether the site survives this cannot be told, so nothing was broken: {error}"
-        ) from error
-    if texts:
-        what = f"restore to {reach.restoring.copy}" if reach.restoring else f"break {target(reach)}"
-        raise PreflightRefused(f"the interlock refuses to {what}: {'; '.join(texts)}")
+        raise _refusal(reach, [UNANSWERED("", str(error))]) from error
+    if findings:
+        raise _refusal(reach, findings)
     return survey
+
+
+def _refusal(reach: Reach, findings: Sequence[Finding]) -> PreflightRefused:
+    what = f"restore to {reach.restoring.copy}" if reach.restoring else f"break {target(reach)}"
+    error = PreflightRefused(f"the interlock refuses to {what}: {in_words(findings, len(findings))}")
+    return carrying(error, *findings)

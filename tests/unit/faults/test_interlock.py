@@ -11,7 +11,7 @@ import pytest
 from fuzzing import tries
 from hypothesis import given
 from hypothesis import strategies as st
-from known_site import KnownSite, replace
+from known_site import KnownSite, Wanted, codes, replace
 
 from pytest_pveha.errors import PreflightRefused, Unreachable
 from pytest_pveha.faults.fault import Act, CephLoss, GuestLoss, QuorumLoss, Reach, Restoring
@@ -24,6 +24,7 @@ from pytest_pveha.faults.safety.objections.words import target
 from pytest_pveha.handles.cluster import GuestRow, RunningTask, Totem
 from pytest_pveha.handles.node import ClockOffset, Votes
 from pytest_pveha.observe.ceph_prediction import Prediction
+from pytest_pveha.terms.finding import Code, carried_by
 
 GIB = 1 << 30
 NODES = ("n1", "n2", "n3", "n4", "n5")
@@ -109,10 +110,10 @@ def test_of_two_halves_ceph_may_lose_either_and_not_both() -> None:
     halves = Reach(east | west, sides=(east, west), quorum=QuorumLoss(splits=True))
     both = replace(CEPH, ok_to_stop=False, said="would become offline")
     spared = replace(TWO, device_votes=1, ceph=both, ceph_by_side={east: CEPH, west: CEPH})
-    assert not [text for text in objections(spared, halves) if "ok-to-stop" in text]
+    assert "ceph-not-ok-to-stop" not in codes(objections(spared, halves))
     lost = replace(spared, ceph_by_side={east: CEPH, west: both})
-    told = [text for text in objections(lost, halves) if "ok-to-stop" in text]
-    assert told == ["Ceph: `ceph osd ok-to-stop 0 1` (all of n2) says no: would become offline"]
+    told = [one.subject for one in objections(lost, halves) if one.code == "ceph-not-ok-to-stop"]
+    assert told == ["n2"]
 
 
 def test_a_healthy_site_may_lose_one_node() -> None:
@@ -127,19 +128,19 @@ def test_ceph_is_asked_whatever_the_fault_is() -> None:
     osd = Reach(frozenset(), costs_membership=False, ceph=CephLoss(osds=frozenset({0})))
     assert objections(site, osd) == []
     (told,) = objections(replace(HEALTHY, ceph=replace(CEPH, ok_to_stop=False, said="unsafe")), osd)
-    assert told == "Ceph: `ceph osd ok-to-stop 0 1` (all together) says no: unsafe"
+    assert (told.code, told.details) == ("ceph-not-ok-to-stop", "unsafe")
     full = replace(LEFT, rebuild_bytes=300 * GIB, fullest=0.93)
     (told,) = objections(replace(HEALTHY, ceph=replace(CEPH, prediction=full)), osd)
-    assert "rebuilding 300.0 GiB of OSDs 0 1 would fill the fullest of the others to 93%, and at 90%" in told
+    assert Wanted("ceph-rebuild-too-big", fields={"fullest": 0.93, "limit": 0.9}).among([told])
     (told,) = objections(replace(HEALTHY, ceph=replace(CEPH, prediction=None)), osd)
-    assert "its maps could not be read" in told
+    assert told.code == "ceph-maps-unknown"
     mons = Reach(frozenset(), costs_membership=False, ceph=CephLoss(mons=frozenset({"n1"})))
     (told,) = objections(replace(HEALTHY, ceph=replace(CEPH, in_quorum=frozenset({"n1", "n2"}))), mons)
-    assert "2 mons in quorum − 1 of n1 = 1, and 2 of 3 are needed" in told
+    assert Wanted("ceph-mons-too-few", "n1", {"left": 1, "needed": 2}).among([told])
     flag = Reach(frozenset(), costs_membership=False, ceph=CephLoss(flags=frozenset({"noout"})))
     set_ = replace(HEALTHY, ceph=replace(CEPH, flags=CEPH.flags | {"noout"}))
     (told,) = objections(set_, osd)
-    assert "noout is set" in told
+    assert Wanted("ceph-flag-stops-healing", fields={"flag": "noout"}).among([told])
     assert objections(set_, osd, [flag]) == []
     hurt = replace(HEALTHY, ceph=replace(CEPH, clean=False, pgs=EVENTFUL))
     assert len(objections(hurt, osd, [flag])) == 1
@@ -150,7 +151,7 @@ def test_ceph_is_asked_whatever_the_fault_is() -> None:
         osd,
         [Reach(frozenset(), costs_membership=False, ceph=CephLoss(osds=frozenset({1})))],
     )
-    assert "what would be left does not suffice: without osd.0, osd.1: 1 inactive" in told
+    assert told.code == "ceph-last-copies"
 
 
 def test_what_is_broken_already_counts_with_it() -> None:
@@ -170,13 +171,13 @@ def test_what_is_broken_already_counts_with_it() -> None:
     others = [Reach(frozenset({"n2"})), Reach(frozenset({"n3"}))]
     assert objections(five, ONE, others[:1]) == []
     (told,) = objections(five, ONE, others)
-    assert "5 present − 3 of n1, n2, n3 = 2, and 3 of 5 are needed" in told
+    assert Wanted("votes-too-few", fields={"nodes": ["n1", "n2", "n3"], "left": 2, "needed": 3}).among([told])
     gone = replace(five, online=frozenset({"n1", "n3", "n4", "n5"}))
     assert objections(gone, ONE, others[:1]) == []  # its vote is not taken away twice
     tight = replace(gone, free_memory={"n3": 9 * GIB, "n4": 1 * GIB, "n5": 2 * GIB})
     assert objections(tight, ONE) == []
     (told,) = objections(tight, ONE, others[:1])  # the lost one's guest is still to be placed
-    assert "the HA guests of n1, n2 need 12.0 GiB" in told
+    assert told.code == "no-memory-left"
 
 
 def test_a_node_that_we_emptied_takes_nothing_over_and_refuses_nothing() -> None:
@@ -185,9 +186,9 @@ def test_a_node_that_we_emptied_takes_nothing_over_and_refuses_nothing() -> None
     state = replace(HEALTHY, maintenance=frozenset({"n3"}))
     assert objections(state, ONE, [emptied]) == []
     (told,) = objections(replace(state, free_memory={"n2": 7 * GIB, "n3": 30 * GIB}), ONE, [emptied])
-    assert "fits nowhere any more: n2" in told
+    assert told.code == "no-memory-left"
     (told,) = objections(state, ONE)
-    assert "n3 is in it" in told
+    assert Wanted("survivor-in-maintenance", "n3").among([told])
 
 
 def test_a_node_is_emptied_only_if_its_guests_fit_elsewhere_and_may_be_touched() -> None:
@@ -196,12 +197,12 @@ def test_a_node_is_emptied_only_if_its_guests_fit_elsewhere_and_may_be_touched()
     assert objections(HEALTHY, emptied) == []
     full = replace(HEALTHY, free_memory={"n2": 5 * GIB, "n3": 2 * GIB})
     (told,) = objections(full, emptied)
-    assert told.startswith("memory: the HA guests of n1 need 8.0 GiB; largest first, vm:102 (4.0 GiB) fits nowhere")
+    assert Wanted("no-memory-left", "vm:102").among([told])
     assert objections(replace(full, moving=frozenset({"vm:101"})), emptied) == []
     (told,) = objections(replace(HEALTHY, candidates={"vm:102": frozenset({"n1"})}), emptied)
-    assert told.startswith("rules: vm:102 of n1 may run on none of the survivors (n2, n3), so HA could not empty n1")
+    assert Wanted("no-node-allowed", "vm:102", {"survivors": ["n2", "n3"]}).among([told])
     (told,) = objections(replace(HEALTHY, never_touch=frozenset({"vm:101", "vm:103"})), emptied)
-    assert told.startswith("never_touch: vm:101 would be reached")
+    assert Wanted("never-touch", "vm:101").among([told])
 
 
 def test_with_sides_every_way_it_may_go_is_asked() -> None:
@@ -214,27 +215,27 @@ def test_with_sides_every_way_it_may_go_is_asked() -> None:
 
 
 @pytest.mark.parametrize(
-    ("state", "words"),
+    ("state", "wanted"),
     [
-        (replace(HEALTHY, online=frozenset({"n1", "n2"})), "2 present − 1 of n1 = 1, and 2 of 3 are needed"),
-        (replace(HEALTHY, quorate=False), "not quorate now (3 of 3 votes)"),
-        (replace(HEALTHY, counted={}), "no node says what it counts"),
-        (TWO, "2 present − 1 of n1 = 1, and 2 of 2 are needed"),
+        (replace(HEALTHY, online=frozenset({"n1", "n2"})), Wanted("votes-too-few", "n1", {"left": 1, "needed": 2})),
+        (replace(HEALTHY, quorate=False), Wanted("not-quorate-now")),
+        (replace(HEALTHY, counted={}), Wanted("votes-unknown")),
+        (TWO, Wanted("votes-too-few", "n1", {"left": 1, "needed": 2})),
         (
             replace(
                 TWO,
                 votes={"n1": 2, "n2": 1},
                 counted=all_say(Votes(True, 3, 3, 2), "n1", "n2"),
             ),
-            "3 present − 2 of n1 = 1, and 2 of 3 are needed",
+            Wanted("votes-too-few", "n1", {"left": 1, "needed": 2}),
         ),
         (
             replace(TWO, device_votes=1, qdevice_connected=False, counted=all_say(Votes(True, 3, 2, 2), "n1", "n2")),
-            "2 present − 1 of n1 = 1, and 2 of 3 are needed",
+            Wanted("votes-too-few", "n1", {"left": 1, "needed": 2}),
         ),
         (
             replace(HEALTHY, counted={**HEALTHY.counted, "n3": Votes(True, 2, 3, 2)}),
-            "n3 expects 2, and 3 are configured: somebody typed `pvecm expected`",
+            Wanted("expected-votes-overridden", "n3", {"expected": 2, "configured": 3}),
         ),
         (
             replace(
@@ -242,22 +243,22 @@ def test_with_sides_every_way_it_may_go_is_asked() -> None:
                 votes={"n1": 1, "n2": 2, "n3": 2},
                 counted=all_say(Votes(True, 6, 6, 4, frozenset({"Qdevice"})), "n1", "n2", "n3"),
             ),
-            "the inventory has no `quorum_device`",
+            Wanted("quorum-device-undescribed"),
         ),
-        (replace(HEALTHY, shared_config=None), "the cluster's copy could not be read"),
-        (replace(HEALTHY, configs={"n1": "config_version: 3"}), "that of n2, n3 could not be read"),
+        (replace(HEALTHY, shared_config=None), Wanted("cluster-corosync-conf-unknown")),
+        (replace(HEALTHY, configs={"n1": "config_version: 3"}), Wanted("node-corosync-conf-unknown", "n3")),
         (
             replace(HEALTHY, configs={**HEALTHY.configs, "n2": "config_version: 2"}),
-            "that of n2 is not the cluster's",
+            Wanted("corosync-conf-differs", "n2"),
         ),
-        (replace(HEALTHY, armed=False), "HA is disarmed"),
-        (replace(HEALTHY, armed=None), "whether it is armed cannot be told"),
-        (replace(HEALTHY, maintenance=frozenset({"n3"})), "n3 is in it, so nothing would be recovered there"),
+        (replace(HEALTHY, armed=False), Wanted("ha-is-disarmed")),
+        (replace(HEALTHY, armed=None), Wanted("ha-armed-unknown")),
+        (replace(HEALTHY, maintenance=frozenset({"n3"})), Wanted("survivor-in-maintenance", "n3")),
         (
             replace(HEALTHY, totem=Totem(3.65, 40.0)),
-            "token 3.65 s + totem.consensus 40 s + 10 s = 53.6 s, not below 50 s",
+            Wanted("membership-too-slow", fields={"seconds": 53.6}),
         ),
-        (replace(HEALTHY, totem=Totem(22.5)), "2.2 × token 22.5 s + 10 s = 59.5 s, not below 50 s"),
+        (replace(HEALTHY, totem=Totem(22.5)), Wanted("membership-too-slow", fields={"seconds": 59.5})),
         (
             replace(
                 HEALTHY,
@@ -267,92 +268,99 @@ def test_with_sides_every_way_it_may_go_is_asked() -> None:
                 device_votes=1,
                 qdevice_connected=False,
             ),
-            "30 s (a qdevice is configured and not connected) = 51.0 s",
+            Wanted("membership-too-slow", fields={"seconds": 51.0}),
         ),
         (
             replace(HEALTHY, free_memory={"n2": 3 * GIB, "n3": 4 * GIB}),
-            "need 8.0 GiB; largest first, vm:102 (4.0 GiB) fits nowhere any more: n2 3.0 GiB, n3 0.0 GiB left",
+            Wanted("no-memory-left", "vm:102"),
         ),
         (
             replace(HEALTHY, guests=table(guest("vm:101", size=40)), free_memory=dict.fromkeys(NODES, 20 * GIB)),
-            "vm:101 (40.0 GiB) fits nowhere any more: n2 20.0 GiB, n3 20.0 GiB left",
+            Wanted("no-memory-left", "vm:101"),
         ),
-        (replace(HEALTHY, candidates={"vm:101": frozenset({"n1"})}), "vm:101 of n1 may run on none of the survivors"),
-        (replace(HEALTHY, permitted=frozenset({"vm:101"})), "vm:102 on n1 would go down"),
+        (replace(HEALTHY, candidates={"vm:101": frozenset({"n1"})}), Wanted("no-node-allowed", "vm:101")),
+        (replace(HEALTHY, permitted=frozenset({"vm:101"})), Wanted("bystander-would-go-down", "vm:102")),
         (
             replace(HEALTHY, permitted=None, never_touch=frozenset({"vm:102"})),
-            "vm:102 would be reached, and `consent.never_touch` names it",
+            Wanted("never-touch", "vm:102"),
         ),
-        (replace(HEALTHY, never_touch=frozenset({"n1"})), "n1 would be reached"),
+        (replace(HEALTHY, never_touch=frozenset({"n1"})), Wanted("never-touch", "n1")),
         (
             replace(HEALTHY, guests=table(guest("vm:101", status="paused"))),
-            "vm:101 paused on n1: that cannot be put back",
+            Wanted("paused-guest-at-risk", "vm:101"),
         ),
-        (replace(HEALTHY, tasks=(RunningTask("vzdump", "", "n2"),)), "under way: vzdump on n2"),
         (
-            replace(HEALTHY, guests=table(guest("vm:103", "n2", lock="backup"))),
-            "vm:103 is locked (backup); wait until that has ended, or where no task runs and a lock was left behind "
-            "type `qm unlock 103`",
+            replace(HEALTHY, tasks=(RunningTask("vzdump", "", "n2"),)),
+            Wanted("task-under-way", "n2", {"task": "vzdump"}),
         ),
-        (replace(HEALTHY, unsettled={"vm:103": "migrate"}), "under way: vm:103 is in HA state migrate"),
-        (replace(HEALTHY, unsettled={"vm:103": "error"}), "HA: it gave up vm:103 (state error)"),
-        (replace(HEALTHY, clocks={}), "that of n1, n2, n3 could not be read"),
-        (replace(HEALTHY, clocks={**HEALTHY.clocks, "n2": ClockOffset(5.0, 6.0)}), "of n2 is known to ± 6.0 s only"),
+        (
+            replace(HEALTHY, guests=table(guest("vm:101", lock="backup"))),
+            Wanted("stale-lock", "vm:101", {"tool": "qm", "number": "101"}),
+        ),
+        (replace(HEALTHY, unsettled={"vm:103": "migrate"}), Wanted("ha-at-work", "vm:103")),
+        (replace(HEALTHY, unsettled={"vm:103": "error"}), Wanted("ha-gave-up", "vm:103")),
+        (replace(HEALTHY, clocks={}), Wanted("clock-unknown", "n3")),
+        (replace(HEALTHY, clocks={**HEALTHY.clocks, "n2": ClockOffset(5.0, 6.0)}), Wanted("clock-too-vague", "n2")),
         (
             replace(HEALTHY, clocks={**HEALTHY.clocks, "n2": ClockOffset(5.0, 0.1)}),
-            "n2 is ahead of this machine by 4.9 s, more than 1 s",
+            Wanted("clocks-apart", fields={"ahead": "n2", "behind": "this machine", "seconds": 4.9}),
         ),
         (
             replace(
                 HEALTHY,
                 clocks={**HEALTHY.clocks, "n2": ClockOffset(0.7, 0.1), "n3": ClockOffset(-0.7, 0.1)},
             ),
-            "n2 is ahead of n3 by 1.2 s",
+            Wanted("clocks-apart", fields={"ahead": "n2", "behind": "n3", "seconds": 1.2}),
         ),
         (
             replace(HEALTHY, ceph=replace(CEPH, clean=False, pgs=EVENTFUL)),
-            "not all placement groups are active+clean (8 active+undersized+degraded)",
+            Wanted("ceph-still-recovering"),
         ),
-        (replace(HEALTHY, ceph=replace(CEPH, flags=frozenset({"noout"}))), "noout is set"),
+        (
+            replace(HEALTHY, ceph=replace(CEPH, flags=frozenset({"noout"}))),
+            Wanted("ceph-flag-stops-healing", fields={"flag": "noout"}),
+        ),
         (
             replace(HEALTHY, ceph=replace(CEPH, ok_to_stop=False, said="3 PGs would become inactive")),
-            "`ceph osd ok-to-stop 0 1` (all of n1) says no: 3 PGs would become inactive",
+            Wanted("ceph-not-ok-to-stop", "n1", {"osds": [0, 1]}),
         ),
         (
             replace(HEALTHY, ceph=replace(CEPH, ok_to_stop=None, said="nobody answered")),
-            "whether OSDs 0 1 of n1 may stop cannot be told: nobody answered",
+            Wanted("ceph-ok-to-stop-unknown", "n1"),
         ),
         (
             replace(HEALTHY, ceph=replace(CEPH, in_quorum=frozenset({"n1", "n2"}))),
-            "2 mons in quorum − 1 of n1 = 1, and 2 of 3 are needed",
+            Wanted("ceph-mons-too-few", "n1", {"left": 1, "needed": 2}),
         ),
-        (replace(HEALTHY, controller_guest="vm:900"), "this machine is vm:900"),
-        (replace(HEALTHY, api_answered=frozenset({"n1"})), "only n1 answered over API, and nobody outside of n1"),
-        (replace(HEALTHY, ssh_answered=frozenset()), "sight: no node answered over SSH: what would happen"),
+        (replace(HEALTHY, controller_guest="vm:900"), Wanted("run-inside-cluster", "vm:900")),
+        (replace(HEALTHY, api_answered=frozenset({"n1"})), Wanted("no-survivor-responds", fields={"protocol": "API"})),
+        (replace(HEALTHY, ssh_answered=frozenset()), Wanted("no-survivor-responds", fields={"protocol": "SSH"})),
         (
             replace(HEALTHY, seen_from={**HEALTHY.seen_from, "n2": "192.0.2.1"}),
-            "n2 sees us come from 192.0.2.1, which is n1: with n1 our way to n2 is lost",
+            Wanted("route-through-victim", "n1", {"node": "n2"}),
         ),
-        (replace(HEALTHY, seen_from={"n2": "192.0.2.9"}), "n3 did not tell from where it sees us come"),
+        (replace(HEALTHY, seen_from={"n2": "192.0.2.9"}), Wanted("route-unknown", "n3")),
         (
             replace(HEALTHY, privileges={**HEALTHY.privileges, "/": {"Sys.Audit": True}}),
-            "has not Sys.Console on / (to have HA bring its services back)",
+            Wanted("token-lacks-privilege", fields={"privilege": "Sys.Console", "paths": ["/"]}),
         ),
         (
             replace(HEALTHY, privileges={**HEALTHY.privileges, "/vms": {"VM.Audit": False}}),
-            "has not VM.Audit on /vms (to see every guest)",
+            Wanted("token-lacks-privilege", fields={"privilege": "VM.Audit", "paths": ["/vms"]}),
         ),
         (
             replace(HEALTHY, privileges={**HEALTHY.privileges, "/vms/102": {}}),
-            "has not VM.PowerMgmt on /vms/102 (to start a guest again that ran)",
+            Wanted("token-lacks-privilege", fields={"privilege": "VM.PowerMgmt", "paths": ["/vms/102"]}),
         ),
     ],
 )
-def test_each_refusal_says_what_and_how_much(state: KnownSite, words: str) -> None:
+def test_each_refusal_says_what_and_how_much(state: KnownSite, wanted: Wanted) -> None:
     """Each reason not to break it is named with its figures, and alone."""
     found = objections(state, ONE)
-    assert len(found) == 1, found
-    assert words in found[0]
+    assert codes(found) == [wanted.code]
+    assert wanted.among(found), found
+    assert {(one.level, one.verdict) for one in found} == {("unsafe", "not proven")}
+    assert not any("?" in one.headline + one.remedy for one in found)
 
 
 @pytest.mark.parametrize(
@@ -379,10 +387,31 @@ def test_a_lock_whose_task_runs_is_waited_for(number: str) -> None:
     state = replace(
         HEALTHY, guests=table(guest("vm:103", "n2", lock="backup")), tasks=(RunningTask("vzdump", number, "n2"),)
     )
-    said = busy(state, Reach(frozenset({"n1"})))
-    assert said is not None
-    assert "vm:103 is locked (backup)" in said
-    assert "unlock" not in said
+    assert codes(busy(state, ONE)) == ["task-under-way", "guest-locked-by-task"]
+
+
+def test_a_stale_lock_refuses_only_what_touches_its_guest() -> None:
+    state = replace(HEALTHY, guests=table(guest("vm:103", "n2", lock="backup")))
+    assert codes(busy(state, ONE)) == []
+    assert codes(busy(state, Reach(frozenset({"n2"})))) == ["stale-lock"]
+
+
+@pytest.mark.parametrize(
+    ("reach", "subjects"),
+    [
+        (ONE, ["vm:101"]),
+        (Reach(frozenset({"n2"})), []),
+        (Reach(frozenset({"n3"})), ["n3"]),
+        (Reach(frozenset(), guests=GuestLoss(down=frozenset({"vm:101"}))), ["vm:101"]),
+        (Reach(frozenset(), guests=GuestLoss(down=frozenset({"vm:102"}))), []),
+        (Reach(frozenset(), guests=GuestLoss(emptied=frozenset({"n1"}))), ["vm:101"]),
+        (Reach(frozenset(), ceph=CephLoss(osds=frozenset({0}))), []),
+    ],
+)
+def test_a_finding_of_the_gate_refuses_what_takes_its_subject_down(reach: Reach, subjects: list[str]) -> None:
+    found = Code("of-the-gate", "{subject} is unfit", "")
+    state = replace(HEALTHY, unfit=(found("vm:101"), found("n3")))
+    assert [one.subject for one in objections(state, reach) if one.code == found.name] == subjects
 
 
 def test_two_nodes_may_lose_one_with_a_device_or_in_two_node_mode() -> None:
@@ -392,18 +421,16 @@ def test_two_nodes_may_lose_one_with_a_device_or_in_two_node_mode() -> None:
     alone = all_say(Votes(True, 2, 2, 1, frozenset({"2Node"})), "n1", "n2")
     assert objections(replace(TWO, counted=alone), ONE) == []
     cut = Reach(frozenset({"n1"}), quorum=QuorumLoss(splits=True))
-    (text,) = objections(replace(TWO, counted=alone), cut)
-    assert "in two-node mode each half stays quorate by itself" in text
+    assert codes(objections(replace(TWO, counted=alone), cut)) == ["two-node-split"]
 
 
 def test_two_node_mode_that_was_left_on_is_none() -> None:
     """Of three nodes, as corosync 3.1.7 counts them: the majority is needed, whatever the flag says."""
     left_on = Votes(True, 3, 3, 2, frozenset({"2Node", "Quorate", "WaitForAll"}))
     state = replace(HEALTHY, counted=all_say(left_on, "n1", "n2", "n3"))
-    (text,) = objections(state, ONE)
-    assert "corosync.conf still says `two_node`, and there are 3 nodes" in text
+    assert codes(objections(state, ONE)) == ["two-node-left-on"]
     lost = replace(state, online=frozenset({"n1", "n2"}))
-    assert any("and 2 of 3 are needed: the rest would lose quorum" in text for text in objections(lost, ONE))
+    assert Wanted("votes-too-few", fields={"needed": 2}).among(objections(lost, ONE))
 
 
 def test_the_way_to_what_is_broken_may_be_any() -> None:
@@ -416,8 +443,8 @@ def test_the_way_to_what_is_broken_may_be_any() -> None:
 def test_a_privilege_that_only_one_fault_needs() -> None:
     """What a fault asks the API for itself is needed on the path it names, and for nothing else."""
     reboot = replace(ONE, act=Act(privileges=frozenset({("/nodes/n1", "Sys.PowerMgmt")})))
-    (text,) = objections(HEALTHY, reboot)
-    assert "has not Sys.PowerMgmt on /nodes/n1 (to have a node go down in good order)" in text
+    (told,) = objections(HEALTHY, reboot)
+    assert Wanted("token-lacks-privilege", fields={"privilege": "Sys.PowerMgmt", "paths": ["/nodes/n1"]}).among([told])
     assert (
         objections(replace(HEALTHY, privileges={**HEALTHY.privileges, "/nodes/n1": {"Sys.PowerMgmt": True}}), reboot)
         == []
@@ -429,13 +456,13 @@ def test_a_privilege_that_only_one_fault_needs() -> None:
 
 
 @pytest.mark.parametrize(
-    ("clients", "refused"), [({"n2": True}, "is held open"), ({}, "may be held open"), ({"n2": False}, None)]
+    ("clients", "refused"), [({"n2": True}, "watchdog-in-use"), ({}, "watchdog-use-unknown"), ({"n2": False}, None)]
 )
 def test_a_watchdog_with_clients_is_never_ended(clients: Mapping[str, bool], refused: str | None) -> None:
     """Ending watchdog-mux is refused while somebody holds the watchdog open, and where that is not known."""
     reach = Reach(frozenset(), costs_membership=False, act=Act(units=frozenset({("n2", "watchdog-mux.service")})))
     found = objections(replace(HEALTHY, watchdog_clients=clients), reach)
-    assert ([refused in text for text in found] == [True]) if refused else (found == [])
+    assert codes(found) == ([refused] if refused else [])
 
 
 def test_a_watchdog_may_end_where_its_node_is_to_be_reset() -> None:
@@ -443,13 +470,13 @@ def test_a_watchdog_may_end_where_its_node_is_to_be_reset() -> None:
     held = replace(HEALTHY, watchdog_clients={"n2": True, "n3": True})
     mux = frozenset({("n2", "watchdog-mux")})
     meant = Reach(frozenset({"n2"}), act=Act(units=mux, resets=frozenset({"n2"})))
-    assert not any("watchdog" in text for text in objections(held, meant))
+    assert "watchdog-in-use" not in codes(objections(held, meant))
     for reach in (
         Reach(frozenset({"n2"}), act=Act(units=mux)),
         Reach(frozenset({"n3"}), act=Act(units=mux, resets=frozenset({"n2"}))),
         Reach(frozenset({"n2"}), act=Act(units=mux | {("n3", "watchdog-mux")}, resets=frozenset({"n2"}))),
     ):
-        assert any("it is never done" in text for text in objections(held, reach))
+        assert "watchdog-in-use" in codes(objections(held, reach))
 
 
 def test_a_scenario_about_quorum_may_cost_quorum() -> None:
@@ -494,7 +521,7 @@ def test_a_brief_cut_is_over_before_a_watchdog_minds(token: float, seconds: floa
     seen = replace(MINE, totem=Totem(token))
     found = objections(seen, replace(SITE, act=Act(undone_by=seconds)))
     assert bool(found) is refused
-    assert all(text.startswith(f"watchdogs: the nodes undo this cut after {seconds:.1f} s") for text in found)
+    assert all((one.code, one.fields["seconds"]) == ("cut-outlasts-watchdog", seconds) for one in found)
 
 
 def test_unlisted_guests_may_fall_where_all_are_permitted() -> None:
@@ -510,10 +537,12 @@ def test_a_site_that_cannot_be_seen_is_not_broken() -> None:
     def look(reach: Reach) -> KnownSite:
         raise Unreachable("nobody answered")
 
-    with pytest.raises(PreflightRefused, match="cannot be told, so nothing was broken: nobody answered"):
+    with pytest.raises(PreflightRefused) as blind:
         interlock(look, ONE)
-    with pytest.raises(PreflightRefused, match="the interlock refuses to break n1: HA is disarmed"):
+    assert [(one.code, one.details) for one in carried_by(blind.value)] == [("survival-unknown", "nobody answered")]
+    with pytest.raises(PreflightRefused) as disarmed:
         interlock(lambda reach: replace(HEALTHY, armed=False), ONE)
+    assert codes(carried_by(disarmed.value)) == ["ha-is-disarmed"]
     assert interlock(lambda reach: HEALTHY, ONE) == HEALTHY
 
 

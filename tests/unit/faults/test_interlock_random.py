@@ -20,6 +20,7 @@ from pytest_pveha.faults.safety.objections.backups import NEARFULL, RestoreSourc
 from pytest_pveha.faults.safety.objections.manager import SETTLED
 from pytest_pveha.handles.cluster import RunningTask, Totem
 from pytest_pveha.handles.node import ClockOffset, Votes
+from pytest_pveha.terms.finding import Code
 from tests.unit.faults.test_interlock import CEPH, GIB, HEALTHY, MINE, ONE, TWO, all_say, guest, table
 
 Case = tuple[KnownSite, Reach, bool]
@@ -238,7 +239,7 @@ def _busy(draw: Draw) -> Case:
     state = replace(
         MINE,
         tasks=(RunningTask(kind, "", "n2"),),
-        guests=table(guest("vm:103", "n2", lock=lock)),
+        guests=table(guest("vm:103", "n1", lock=lock)),
         unsettled={} if word in SETTLED else {"vm:103": word},
     )
     return (
@@ -246,6 +247,11 @@ def _busy(draw: Draw) -> Case:
         ONE,
         kind in ("vzdump", "qmigrate") or lock not in ("", "suspended") or "-" in word or word == "migrate",
     )
+
+
+def _unfit(draw: Draw) -> Case:
+    subject = draw(st.sampled_from(["n1", "n2", "vm:101", "vm:103"]))
+    return replace(MINE, unfit=(Code("of-the-gate", "", "")(subject),)), ONE, subject in ("n1", "vm:101")
 
 
 def _given_up(draw: Draw) -> Case:
@@ -298,7 +304,7 @@ RULES: dict[str, Callable[[Draw], Case]] = {
     for each in (
         _restorable, _copy_memory, _space, _hung, _never_touch, _bystanders, _unseen, _paused, _memory, _replicas,
         _enough, _membership_time, _maintenance, _clean, _flags, _stoppable, _room, _mons, _sight, _way, _two_halves,
-        _override, _config, _brief, _armed, _busy, _given_up, _clocks, _controller, _privileges, _watchdog,
+        _override, _config, _brief, _armed, _busy, _given_up, _clocks, _controller, _privileges, _watchdog, _unfit,
     )
 }  # fmt: skip
 
@@ -319,7 +325,7 @@ def test_the_rule_refuses_what_it_must_and_nothing_else(name: str) -> None:
     def on_each(case: Case) -> None:
         state, wish, refused = case
         seen.add(refused)
-        assert (rule(state, wish) is not None) is refused
+        assert bool(list(rule(state, wish))) is refused
         if refused:
             assert objections(state, wish) != []
 

@@ -90,10 +90,9 @@ def test_rules_that_keep_guests_do_not_bind_people() -> None:
     """A guest that may run on none of the survivors is a reason to refuse, unless people bring it there."""
     state = replace(HEALTHY, candidates={sid: frozenset({"n1"}) for sid in HEALTHY.moving})
     lost = RoomPowerCut(("n1",))
-    kept = [text for text in objections(state, lost.reach) if text.startswith(("memory:", "rules:"))]
-    assert "may run on none of the survivors" in kept[0]
+    assert "no-node-allowed" in {finding.code for finding in objections(state, lost.reach)}
     by_hand = RoomPowerCut(("n1",), by_hand=True)
-    assert [text for text in objections(state, by_hand.reach) if text.startswith(("memory:", "rules:"))] == []
+    assert not {"no-node-allowed", "no-memory-left"} & {finding.code for finding in objections(state, by_hand.reach)}
 
 
 def test_every_way_between_the_rooms_is_known() -> None:

@@ -248,7 +248,7 @@ def test_guests_that_nobody_named_are_not_kept_waiting() -> None:
     said = objections(
         state, Reach(frozenset(), costs_membership=False, guests=GuestLoss(hung=frozenset({"vm:1", "vm:2"})))
     )
-    assert [text for text in said if "the writes of vm:2 would hang" in text]
+    assert ("bystander-would-hang", "vm:2") in [(finding.code, finding.subject) for finding in said]
     never = KnownSite(
         votes={},
         counted={},
@@ -259,7 +259,7 @@ def test_guests_that_nobody_named_are_not_kept_waiting() -> None:
         never_touch=frozenset({"vm:1"}),
     )
     said = objections(never, Reach(frozenset(), costs_membership=False, guests=GuestLoss(hung=frozenset({"vm:1"}))))
-    assert [text for text in said if "never_touch: vm:1 would be reached" in text]
+    assert ("never-touch", "vm:1") in [(finding.code, finding.subject) for finding in said]
 
 
 # --- judged ----------------------------------------------------------------------------------------------------------

@@ -1,1 +1,1 @@
-"""Reasons against a fault: rules that return an objection with its figures, or None, and what they ask the site."""
+"""Reasons against a fault: rules that yield their objections as findings, and what they ask the site."""

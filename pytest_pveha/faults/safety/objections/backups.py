@@ -8,6 +8,7 @@ from functools import cached_property
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Reach
+from pytest_pveha.faults.safety.objections.codes import Cause, Objections, objection
 from pytest_pveha.faults.safety.objections.survey import Survey
 from pytest_pveha.faults.safety.objections.words import gib
 
@@ -56,43 +57,74 @@ class RestoreSurvey(Survey):
         )
 
 
-def space(survey: RestoreSurvey, reach: Reach) -> str | None:
+FILL_UNKNOWN = objection(
+    "restore-space-unknown",
+    "we can't tell how full storage {storage} is on {subject}",
+    "Check with `pvesm status` on {subject} that the storage is active",
+    Cause.UNKNOWN,
+)
+NO_SPACE = objection(
+    "restore-no-space",
+    "restoring {subject} would fill storage {storage} to {limit:.0%} or more",
+    "Make room there, or name another storage in backup.restore.storage",
+)
+
+
+def space(survey: RestoreSurvey, reach: Reach) -> Objections:
     """The storage must not become nearly full: beyond that storages begin to refuse writes."""
     if (copy := reach.restoring) is None:
-        return None
+        return
     source = survey.source
     if source is None or not source.total or source.used is None:
-        return f"space: how full storage {copy.storage} is cannot be told on {copy.node}; is it active there?"
-    if source.used + copy.size < NEARFULL * source.total:
-        return None
-    return (
-        f"space: {gib(source.used)} used + {gib(copy.size)} to restore is not below {NEARFULL:.0%} of the "
-        f"{gib(source.total)} of storage {copy.storage} (nearfull); name another in backup.restore.storage"
-    )
+        yield FILL_UNKNOWN(copy.node, storage=copy.storage)
+    elif source.used + copy.size >= NEARFULL * source.total:
+        figures = f"{gib(source.used)} of {gib(source.total)} are used, and the copy needs {gib(copy.size)}"
+        yield NO_SPACE(copy.sid, figures, storage=copy.storage, limit=NEARFULL)
 
 
-def copy_memory(survey: RestoreSurvey, reach: Reach) -> str | None:
+NO_MEMORY = objection(
+    "restore-no-memory",
+    "{node} lacks the memory for a restored copy of {subject}",
+    "Free memory there, or name another node in backup.restore",
+)
+
+
+def copy_memory(survey: RestoreSurvey, reach: Reach) -> Objections:
+    if (copy := reach.restoring) is not None and copy.memory > (left := survey.free_memory.get(copy.node, 0)):
+        yield NO_MEMORY(copy.sid, f"the copy needs {gib(copy.memory)}, and {gib(left)} are left", node=copy.node)
+
+
+GONE = objection(
+    "restore-backup-gone",
+    "the backup {volume} of {subject} is no longer there",
+    "Repeat the test when no prune job is running",
+    Cause.PASSING,
+)
+BROKEN = objection(
+    "restore-backup-broken", "the backup {volume} of {subject} failed its verification", "Back up {subject} again"
+)
+KEY_UNKNOWN = objection(
+    "restore-key-unknown",
+    "we can't tell whether {subject} has the key of the encrypted backup {volume}",
+    "Repair SSH to {subject}",
+    Cause.UNKNOWN,
+)
+NO_KEY = objection(
+    "restore-no-key",
+    "{subject} has no key for the encrypted backup {volume}",
+    "Put your copy of the key back into /etc/pve/priv/storage",
+)
+
+
+def restorable(survey: RestoreSurvey, reach: Reach) -> Objections:
     if (copy := reach.restoring) is None:
-        return None
-    left = survey.free_memory.get(copy.node, 0)
-    if copy.memory <= left:
-        return None
-    return f"memory: the copy needs {gib(copy.memory)}, and {copy.node} has {gib(left)} left; name another node"
-
-
-def restorable(survey: RestoreSurvey, reach: Reach) -> str | None:
-    if (copy := reach.restoring) is None:
-        return None
+        return
     source = survey.source
     if source is None or source.verification is None:
-        return f"backup: {copy.volume} is not to be seen any more"
-    if source.verification == "failed":
-        return f"backup: {copy.volume} was verified and is broken, so nothing is proven by restoring it; back up again"
-    if source.key_there is None:
-        return f"key: whether the cluster has the key of {copy.volume} cannot be told; repair SSH to {copy.node}"
-    if not source.key_there:
-        return (
-            f"key: {copy.volume} is encrypted, and {copy.node} has no key (/etc/pve/priv/storage): without it no "
-            f"backup can be read; bring the one that was kept elsewhere"
-        )
-    return None
+        yield GONE(copy.sid, volume=copy.volume)
+    elif source.verification == "failed":
+        yield BROKEN(copy.sid, volume=copy.volume)
+    elif source.key_there is None:
+        yield KEY_UNKNOWN(copy.node, volume=copy.volume)
+    elif not source.key_there:
+        yield NO_KEY(copy.node, volume=copy.volume)

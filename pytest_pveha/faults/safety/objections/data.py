@@ -8,8 +8,9 @@ from dataclasses import dataclass
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Reach
+from pytest_pveha.faults.safety.objections.codes import Cause, Objections, objection
 from pytest_pveha.faults.safety.objections.survey import Survey, Terms
-from pytest_pveha.faults.safety.objections.words import gib, listed
+from pytest_pveha.faults.safety.objections.words import gib, only
 from pytest_pveha.handles.ceph.status import whole
 from pytest_pveha.observe.ceph_map import read, settled
 from pytest_pveha.observe.ceph_prediction import CephMap, Prediction, without
@@ -92,68 +93,106 @@ class CephSurvey(Survey):
         return None
 
 
-def clean(survey: CephSurvey, reach: Reach) -> str | None:
+NOT_CLEAN = objection(
+    "ceph-still-recovering",
+    "not all of Ceph's placement groups are active+clean",
+    "Wait until `ceph status` shows that they are",
+    Cause.PASSING,
+)
+LAST_COPIES = objection(
+    "ceph-last-copies",
+    "Ceph would stop serving data after this fault and those that are active",
+    "Add hosts or replicas, or waive the test",
+)
+
+
+def clean(survey: CephSurvey, reach: Reach) -> Objections:
     ceph = survey.ceph_without(reach)
     if ceph is None or ceph.clean:
-        return None
+        return
     pgs = ", ".join(f"{count} {name}" for name, count in sorted(ceph.pgs.items()) if not whole(name))
-    why = ceph.unsure or pgs or "none is told of"
+    why = ceph.unsure or pgs or "it reports none"
     if not reach.ceph.degraded:
-        return f"Ceph: not all placement groups are active+clean ({why}); wait until they are"
-    if ceph.prediction is not None and ceph.prediction.serves:
-        return None  # our own fault costs the copies, and by Ceph's maps those that are left suffice
-    expected = ceph.prediction.in_words if ceph.prediction else "its maps could not be read"
-    return f"Ceph: with what is broken already ({why}), what would be left does not suffice: {expected}"
+        yield NOT_CLEAN("", why)
+    elif ceph.prediction is None or not ceph.prediction.serves:  # our own fault may cost copies if enough are left
+        expected = ceph.prediction.in_words if ceph.prediction else "its maps could not be read"
+        yield LAST_COPIES("", f"now {why}; {expected}")
 
 
-def flags(survey: CephSurvey, reach: Reach) -> str | None:
-    ceph = survey.ceph_without(reach)
-    if ceph is None or not (stopping := sorted((ceph.flags & STOPPING_FLAGS) - reach.ceph.flags)):
-        return None
-    names = ", ".join(stopping)
-    return f"Ceph: {names} is set, so it would not heal itself; `ceph osd unset {stopping[0]}`, if it is yours"
+FLAG_SET = objection(
+    "ceph-flag-stops-healing",
+    "Ceph would not heal itself, because the flag {flag} is set",
+    "If nobody needs the flag, type `ceph osd unset {flag}`",
+)
 
 
-def stoppable(survey: CephSurvey, reach: Reach) -> str | None:
+def flags(survey: CephSurvey, reach: Reach) -> Objections:
+    if (ceph := survey.ceph_without(reach)) is not None:
+        yield from (FLAG_SET(flag=flag) for flag in sorted((ceph.flags & STOPPING_FLAGS) - reach.ceph.flags))
+
+
+STOP_UNKNOWN = objection(
+    "ceph-ok-to-stop-unknown",
+    "we can't tell whether Ceph can spare OSDs {osds}",
+    "Check that `ceph osd ok-to-stop` works over SSH on the other nodes",
+    Cause.UNKNOWN,
+)
+NEEDED = objection(
+    "ceph-not-ok-to-stop",
+    "Ceph can't spare OSDs {osds}",
+    "Compare size and min_size in `ceph osd pool ls detail` with the number of hosts",
+)
+
+
+def stoppable(survey: CephSurvey, reach: Reach) -> Objections:
     ceph = survey.ceph_without(reach)
     if ceph is None or not ceph.osds or reach.quorum.intended:
-        return None  # a cut of corosync does not stop Ceph; resets that follow were agreed to (``losses``)
-    osds = " ".join(str(osd) for osd in ceph.osds)
-    of = f"of {listed(reach.nodes)}" if reach.nodes else "together"
-    if ceph.ok_to_stop is None:
-        return f"Ceph: whether OSDs {osds} {of} may stop cannot be told: {ceph.said}"
+        return  # a cut of corosync does not stop Ceph; resets that follow were agreed to (``losses``)
     if not ceph.ok_to_stop:
-        return f"Ceph: `ceph osd ok-to-stop {osds}` (all {of}) says no: {ceph.said}"
-    return None
+        yield (STOP_UNKNOWN if ceph.ok_to_stop is None else NEEDED)(only(reach.nodes), ceph.said, osds=list(ceph.osds))
 
 
-def room(survey: CephSurvey, reach: Reach) -> str | None:
+MAPS_UNKNOWN = objection(
+    "ceph-maps-unknown",
+    "Ceph's maps could not be read, so we can't tell what would be left",
+    "Check that `ceph osd dump` works over SSH on the nodes",
+    Cause.UNKNOWN,
+)
+TOO_FULL = objection(
+    "ceph-rebuild-too-big",
+    "rebuilding OSDs {osds} would fill another OSD to {fullest:.0%}, and Ceph stops rebuilding at {limit:.0%}",
+    "Delete data or add OSDs; `ceph osd df` shows how full they are",
+)
+
+
+def room(survey: CephSurvey, reach: Reach) -> Objections:
     """The rebuild must not fill the OSDs that are left: at the full ratio Ceph refuses all writes."""
     ceph = survey.ceph_without(reach)
     if ceph is None or not ceph.osds or reach.quorum.intended:
-        return None
+        return
     prediction, limit = ceph.prediction, ceph.backfillfull
     if prediction is None:
-        return "Ceph: its maps could not be read, so it cannot be told what would be left; `ceph osd dump` on a node"
-    if not prediction.rebuild_bytes or prediction.fullest < limit:
-        return None
-    return (
-        f"Ceph: rebuilding {gib(prediction.rebuild_bytes)} of OSDs {' '.join(map(str, ceph.osds))} would fill the "
-        f"fullest of the others to {prediction.fullest:.0%}, and at {limit:.0%} the rebuild stops; make room first"
-    )
+        yield MAPS_UNKNOWN()
+    elif prediction.rebuild_bytes and prediction.fullest >= limit:
+        size = f"{gib(prediction.rebuild_bytes)} would be rebuilt"
+        yield TOO_FULL(only(reach.nodes), size, osds=list(ceph.osds), fullest=prediction.fullest, limit=limit)
 
 
-def mons(survey: CephSurvey, reach: Reach) -> str | None:
+FEW_MONS = objection(
+    "ceph-mons-too-few",
+    "without {nodes}, Ceph's monitors would lose quorum and no data would be served",
+    "Start the monitors that are down, or add one with `pveceph mon create`",
+)
+
+
+def mons(survey: CephSurvey, reach: Reach) -> Objections:
     ceph = survey.ceph_without(reach)
     if ceph is None or reach.quorum.intended:
-        return None
+        return
     lost = reach.nodes | reach.ceph.mons
     every = {mon for mons in ceph.mons.values() for mon in mons}
     hit = {mon for node, mons in ceph.mons.items() if node in lost for mon in mons}
     left, needed = len(ceph.in_quorum - hit), max(len(every), len(ceph.in_quorum)) // 2 + 1
-    if not hit or left >= needed:
-        return None
-    return (
-        f"Ceph: {len(ceph.in_quorum)} mons in quorum − {len(hit & ceph.in_quorum)} of {listed(lost)} "
-        f"= {left}, and {needed} of {len(every)} are needed: no data would be served"
-    )
+    if hit and left < needed:
+        figures = f"{left} of {len(every)} would be left, and quorum takes {needed}"
+        yield FEW_MONS(only(lost), figures, nodes=sorted(lost), left=left, needed=needed)

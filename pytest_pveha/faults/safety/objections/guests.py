@@ -6,12 +6,14 @@ from collections.abc import Mapping
 from functools import cached_property
 
 from pytest_pveha.faults.fault import Reach
+from pytest_pveha.faults.safety.objections.codes import Cause, Objections, objection
 from pytest_pveha.faults.safety.objections.survey import MEMORY_SHARE, Survey
-from pytest_pveha.faults.safety.objections.words import gib, listed
+from pytest_pveha.faults.safety.objections.words import gib
 from pytest_pveha.handles import replication
 from pytest_pveha.handles.access import HOW
 from pytest_pveha.handles.cluster import GuestRow
 from pytest_pveha.handles.node import PROCESSES
+from pytest_pveha.terms.finding import Finding, literal
 
 
 class GuestSurvey(Survey):
@@ -26,6 +28,11 @@ class GuestSurvey(Survey):
     def never_touch(self) -> frozenset[str]:
         """Guests and nodes that no fault may reach."""
         return self.terms.never_touch
+
+    @cached_property
+    def unfit(self) -> tuple[Finding, ...]:
+        """What the gate found about single guests and nodes."""
+        return self.terms.unfit
 
     @cached_property
     def running(self) -> Mapping[str, frozenset[str]]:
@@ -87,110 +94,143 @@ def evacuated(survey: GuestSurvey, reach: Reach) -> list[GuestRow]:
     ]
 
 
-def memory(survey: GuestSurvey, reach: Reach) -> str | None:
+def touched(survey: GuestSurvey, reach: Reach) -> frozenset[str]:
+    """Return the nodes and guests that would go down, be emptied or be moved."""
+    guests = (guest.sid for guest in (*hit(survey.guests, reach), *evacuated(survey, reach)))
+    return frozenset({*reach.nodes, *reach.guests.emptied, *reach.guests.down, *guests})
+
+
+def unfit(survey: GuestSurvey, reach: Reach) -> Objections:
+    """What the gate found about one guest or node refuses the faults that take it down or move it."""
+    if survey.unfit:
+        names = touched(survey, reach)
+        yield from (finding for finding in survey.unfit if finding.subject in names)
+
+
+RULE_UNKNOWN = objection(
+    "ha-rule-not-understood",
+    "we can't tell where HA may start {subject}",
+    "Read its rule in `ha-manager rules config`, and report it to us if it is valid",
+    Cause.UNKNOWN,
+)
+NO_NODE = objection(
+    "no-node-allowed",
+    "HA's rules allow {subject} on none of the nodes that are left without {node} ({survivors})",
+    "Allow another node; `ha-manager rules config` (PVE 8: `ha-manager groupconfig`) shows the rule",
+)
+NO_MEMORY = objection(
+    "no-memory-left",
+    "no node has enough free memory to take over {subject} of {node}",
+    "Stop or shrink guests, or add memory",
+)
+
+
+def memory(survey: GuestSurvey, reach: Reach) -> Objections:
     """Place the guests that HA moves, the largest first, each on the node with most room. All must find a place."""
     if reach.quorum.intended:
-        return None  # without quorum nothing is taken over; each node starts its own again
-    emptied = reach.guests.emptied
-    room = {node: survey.free_memory.get(node, 0) for node in sorted(survey.online - reach.nodes - emptied)}
-    fallen = {guest.sid: guest for guest in hit(survey.guests, reach) if guest.sid in survey.moving}
-    moving = fallen | {guest.sid: guest for guest in evacuated(survey, reach)}
-    if not reach.guests.moved_by_operator and (untold := moving.keys() & survey.unplaceable.keys()):
-        return f"rules: {survey.unplaceable[min(untold)]}"
+        return  # without quorum nothing is taken over; each node starts its own again
+    room = {
+        node: survey.free_memory.get(node, 0) for node in sorted(survey.online - reach.nodes - reach.guests.emptied)
+    }
+    fallen = [guest for guest in hit(survey.guests, reach) if guest.sid in survey.moving]
+    moving = {guest.sid: guest for guest in (*fallen, *evacuated(survey, reach))}
+    by_rules = not reach.guests.moved_by_operator
     for guest in sorted(moving.values(), key=lambda guest: (-guest.memory, guest.sid)):
-        allowed = None if reach.guests.moved_by_operator else survey.candidates.get(guest.sid)
+        allowed = survey.candidates.get(guest.sid) if by_rules else None
         open_to = [node for node in room if allowed is None or node in allowed]
-        if not open_to:
-            what = "recover it" if guest.sid in fallen else f"empty {guest.node}"
-            return (
-                f"rules: {guest.sid} of {guest.node} may run on none of the survivors ({listed(room)}), so HA could "
-                f"not {what}; `ha-manager rules config` (PVE 8: `ha-manager groupconfig`) shows what keeps it"
-            )
-        best = max(open_to, key=lambda node: room[node])
-        if guest.memory > room[best]:
+        if by_rules and guest.sid in survey.unplaceable:
+            yield RULE_UNKNOWN(guest.sid, survey.unplaceable[guest.sid])
+        elif not open_to:
+            yield NO_NODE(guest.sid, node=guest.node, survivors=list(room))
+        elif guest.memory > room[best := max(open_to, key=lambda node: room[node])]:
             left = ", ".join(f"{node} {gib(room[node])}" for node in open_to)
-            return (
-                f"memory: the HA guests of {listed(reach.nodes | emptied)} need "
-                f"{gib(sum(guest.memory for guest in moving.values()))}; "
-                f"largest first, {guest.sid} ({gib(guest.memory)}) fits nowhere any more: {left} left "
-                f"({MEMORY_SHARE:.0%} of a node's memory less what is used and placed)"
-            )
-        room[best] -= guest.memory
-    return None
+            figures = f"it needs {gib(guest.memory)}; left of {MEMORY_SHARE:.0%} of each node's memory: {left}"
+            yield NO_MEMORY(guest.sid, figures, node=guest.node, needs=guest.memory, free=room[best])
+        else:
+            room[best] -= guest.memory
 
 
-def replicas(survey: GuestSurvey, reach: Reach) -> str | None:
+NO_REPLICA = objection(
+    "no-replica-there",
+    "HA may start {subject} on {targets}, where it has no replica",
+    "Wait until its replication job has run (`pvesr status` on {node}), or add a job for that node",
+)
+
+
+def replicas(survey: GuestSurvey, reach: Reach) -> Objections:
     """HA starts a guest where its rules allow it, with or without a replica (pve-ha-manager 5.2, Manager.pm). A guest
     whose configuration is on a node without its disks can only be moved away by an operator."""
     if reach.quorum.intended or reach.guests.moved_by_operator:
-        return None
+        return
     for guest in hit(survey.guests, reach):
         if guest.node not in reach.nodes or guest.sid not in survey.moving & survey.replicas.keys():
             continue
         if guest.sid in survey.unplaceable:
             continue  # ``memory`` objects to that
         open_to = survey.online - reach.nodes - reach.guests.emptied
-        bare = (open_to & survey.candidates.get(guest.sid, open_to)) - survey.replicas[guest.sid]
-        if bare:
-            return (
-                f"replication: HA may start {guest.sid} of {guest.node} on {listed(bare)}, where no replica of it is; "
-                f"wait until its job has run (`pvesr status` on {guest.node})"
-            )
-    return None
+        if bare := (open_to & survey.candidates.get(guest.sid, open_to)) - survey.replicas[guest.sid]:
+            yield NO_REPLICA(guest.sid, node=guest.node, targets=sorted(bare))
 
 
-def never_touch(survey: GuestSurvey, reach: Reach) -> str | None:
-    touched = {guest.sid for guest in (*hit(survey.guests, reach), *evacuated(survey, reach))}
-    guests = reach.guests
-    names = sorted(survey.never_touch & {*reach.nodes, *guests.emptied, *guests.down, *guests.hung, *touched})
-    if not names:
-        return None
-    return f"never_touch: {', '.join(names)} would be reached, and `consent.never_touch` names it; move it away"
+PROTECTED = objection(
+    "never-touch",
+    "the fault would reach {subject}, which consent.never_touch protects",
+    "Move protected guests to a node that isn't tested, or waive the test",
+    Cause.RUN,
+)
 
 
-def bystanders(survey: GuestSurvey, reach: Reach) -> str | None:
-    if survey.permitted is None:
-        return None
-    strangers = [guest.sid for guest in hit(survey.guests, reach) if guest.sid not in survey.permitted]
-    if not strangers:
-        return None
-    return (
-        f"guests: {', '.join(strangers)} on {listed(reach.nodes)} would go down, and neither `guests:` names "
-        f"{'them' if len(strangers) > 1 else 'it'} nor does `consent.bystanders`; move, name or permit them"
-    )
+def never_touch(survey: GuestSurvey, reach: Reach) -> Objections:
+    yield from map(PROTECTED, sorted(survey.never_touch & (touched(survey, reach) | reach.guests.hung)))
 
 
-def unseen(survey: GuestSurvey, reach: Reach) -> str | None:
+_PERMIT = "Add it to `guests:` or to consent.bystanders in the inventory, or move it away"
+BYSTANDER = objection(
+    "bystander-would-go-down", "{subject} on {node} would go down, and nobody has permitted that", _PERMIT, Cause.RUN
+)
+
+
+def bystanders(survey: GuestSurvey, reach: Reach) -> Objections:
+    if survey.permitted is not None:
+        strangers = (guest for guest in hit(survey.guests, reach) if guest.sid not in survey.permitted)
+        yield from (BYSTANDER(guest.sid, node=guest.node) for guest in strangers)
+
+
+HIDDEN = objection(
+    "guest-hidden-from-token",
+    "{subject} runs on {node}, but our API token can't see it, so we can't tell whether it may be touched",
+    f"The token needs VM.Audit on that guest; {literal(HOW)}",
+    Cause.RUN,
+)
+
+
+def unseen(survey: GuestSurvey, reach: Reach) -> Objections:
     """A guest that the API does not show to our token could go down unnoticed. A role on the guest's own path, or on
     its pool's, replaces the role that the token has on /vms."""
-    nodes = survey.online if reach.guests.hung else reach.nodes
-    hidden = sorted(
-        f"{sid} on {node}" for node in nodes for sid in survey.running.get(node, ()) if sid not in survey.guests
-    )
-    if not hidden:
-        return None
-    return (
-        f"guests: {', '.join(hidden)} runs there, and the API does not show it to our token, so nobody can tell "
-        f"whether it may be touched; it needs VM.Audit on /vms/NUMBER, too; {HOW}"
-    )
+    for node in sorted(survey.online if reach.guests.hung else reach.nodes):
+        yield from (HIDDEN(sid, node=node) for sid in sorted(survey.running.get(node, ())) if sid not in survey.guests)
 
 
-def hung(survey: GuestSurvey, reach: Reach) -> str | None:
+WOULD_HANG = objection(
+    "bystander-would-hang", "the writes of {subject} would hang, and nobody has permitted that", _PERMIT, Cause.RUN
+)
+
+
+def hung(survey: GuestSurvey, reach: Reach) -> Objections:
     """A guest that may not go down may not have its writes hang either."""
-    if survey.permitted is None:
-        return None
-    strangers = sorted(reach.guests.hung - survey.permitted)
-    if not strangers:
-        return None
-    return (
-        f"guests: the writes of {', '.join(strangers)} would hang, and neither `guests:` names "
-        f"{'them' if len(strangers) > 1 else 'it'} nor does `consent.bystanders`; move, name or permit them"
-    )
+    if survey.permitted is not None:
+        yield from map(WOULD_HANG, sorted(reach.guests.hung - survey.permitted))
 
 
-def paused(survey: GuestSurvey, reach: Reach) -> str | None:
+PAUSED = objection(
+    "paused-guest-at-risk",
+    "{subject} on {node} is {status}, and we could not restore that state after the fault",
+    "Resume it, stop it, or move it away",
+)
+
+
+def paused(survey: GuestSurvey, reach: Reach) -> Objections:
     """A guest that is neither running nor stopped would lose its memory, and cannot be healed."""
-    odd = [f"{guest.sid} {guest.status}" for guest in hit(survey.guests, reach) if guest.status != "running"]
-    if not odd:
-        return None
-    return f"guests: {', '.join(odd)} on {listed(reach.nodes)}: that cannot be put back; resume, stop or move it"
+    for guest in hit(survey.guests, reach):
+        if guest.status != "running":
+            yield PAUSED(guest.sid, node=guest.node, status=guest.status)

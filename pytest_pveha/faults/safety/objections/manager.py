@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from functools import cached_property
 
 from pytest_pveha.faults.fault import Reach
-from pytest_pveha.faults.safety.objections.survey import Survey
-from pytest_pveha.faults.safety.objections.words import listed
+from pytest_pveha.faults.safety.objections.codes import Cause, Objections, objection
+from pytest_pveha.faults.safety.objections.guests import GuestSurvey, touched
 from pytest_pveha.handles.cluster import NOBODY, Manager, RunningTask
 from pytest_pveha.handles.node import ClockOffset
 from pytest_pveha.handles.units import bare
@@ -34,7 +34,7 @@ GIVEN_UP = "error"
 """The state in which HA does nothing more for a service (pve-ha-manager, Manager.pm)."""
 
 
-class ManagerSurvey(Survey):
+class ManagerSurvey(GuestSurvey):
     """What the HA manager and the nodes' daemons are doing."""
 
     @cached_property
@@ -72,79 +72,126 @@ class ManagerSurvey(Survey):
         return self.site.cluster.manager(self.deadline()) if self.proxmox else NOBODY
 
 
-def armed(survey: ManagerSurvey, reach: Reach) -> str | None:
-    if not survey.proxmox:
-        return None
-    if survey.armed is None:
-        return "HA: whether it is armed cannot be told; is there a CRM master? `ha-manager status`"
-    if not survey.armed:
-        return "HA is disarmed: nothing would be fenced or recovered; type `ha-manager crm-command arm-ha`"
-    return None
+ARMED_UNKNOWN = objection(
+    "ha-armed-unknown",
+    "we can't tell whether HA is armed",
+    "Check with `ha-manager status` that there is a CRM master",
+    Cause.UNKNOWN,
+)
+DISARMED = objection(
+    "ha-is-disarmed",
+    "HA is disarmed, so no node would be fenced and no guest recovered",
+    "Type `ha-manager crm-command arm-ha`",
+)
 
 
-def maintenance(survey: ManagerSurvey, reach: Reach) -> str | None:
+def armed(survey: ManagerSurvey, reach: Reach) -> Objections:
+    if survey.proxmox and not survey.armed:
+        yield ARMED_UNKNOWN() if survey.armed is None else DISARMED()
+
+
+IN_MAINTENANCE = objection(
+    "survivor-in-maintenance",
+    "{subject} is in maintenance, so HA would recover no guest there",
+    "When the work is done, type `ha-manager crm-command node-maintenance disable {subject}`",
+)
+
+
+def maintenance(survey: ManagerSurvey, reach: Reach) -> Objections:
     # a node that is to fall was emptied for that; a node that we emptied is already counted as taking no guest
-    standing = survey.maintenance - reach.nodes - reach.guests.emptied
-    if not standing:
-        return None
-    return (
-        f"maintenance: {listed(standing)} is in it, so nothing would be recovered there; "
-        f"type `ha-manager crm-command node-maintenance disable NODE`"
-    )
+    yield from map(IN_MAINTENANCE, sorted(survey.maintenance - reach.nodes - reach.guests.emptied))
 
 
-def watchdog(survey: ManagerSurvey, reach: Reach) -> str | None:
+_SPARE_IT = "Don't stop watchdog-mux in a test; use the fault that is meant to reset the node"
+WATCHDOG_OPEN = objection(
+    "watchdog-in-use",
+    "the HA daemons of {subject} use its watchdog, so stopping watchdog-mux would reset it",
+    _SPARE_IT,
+)
+WATCHDOG_UNKNOWN = objection(
+    "watchdog-use-unknown",
+    "we can't tell whether the watchdog of {subject} is in use, so stopping watchdog-mux might reset it",
+    _SPARE_IT,
+    Cause.UNKNOWN,
+)
+
+
+def watchdog(survey: ManagerSurvey, reach: Reach) -> Objections:
     for node, unit in sorted(reach.act.units):
         if node in reach.act.resets & reach.nodes:
             continue
         if bare(unit) == "watchdog-mux" and survey.watchdog_clients.get(node) is not False:
-            held = "is held open by the HA daemons" if node in survey.watchdog_clients else "may be held open"
-            return (
-                f"watchdog: that of {node} {held} (/run/watchdog-mux.active), so ending watchdog-mux resets the "
-                f"machine; it is never done"
-            )
-    return None
+            yield (WATCHDOG_OPEN if node in survey.watchdog_clients else WATCHDOG_UNKNOWN)(node)
 
 
-def busy(survey: ManagerSurvey, reach: Reach) -> str | None:
-    locked = {sid: guest for sid, guest in survey.guests.items() if guest.lock not in IDLE_LOCKS}
-    busy = [f"{task.type} {task.id} on {task.node}".replace("  ", " ") for task in survey.tasks if task.type in BUSY]
-    busy += [f"{sid} is locked ({guest.lock})" for sid, guest in locked.items()]
-    busy += [f"{sid} is in HA state {word}" for sid, word in survey.unsettled.items() if word != GIVEN_UP]
-    if not busy:
-        return None
-    forgotten = [
-        f"`{'qm' if kind == 'vm' else 'pct'} unlock {number}`"
-        for kind, _, number in (sid.partition(":") for sid in sorted(locked))
-        if not any(task.id in ("", number) for task in survey.tasks)
+_WAIT = "Wait until that has ended"
+TASK = objection("task-under-way", "the task {task} is running on {subject}", _WAIT, Cause.PASSING)
+LOCKED = objection("guest-locked-by-task", "{subject} is locked ({lock}) by a running task", _WAIT, Cause.PASSING)
+STALE_LOCK = objection(
+    "stale-lock",
+    "{subject} is locked ({lock}), but no task is working on it",
+    "If the lock was left behind, type `{tool} unlock {number}` on {node}",
+)
+MOVING = objection("ha-at-work", "HA is still working on {subject} (state {state})", _WAIT, Cause.PASSING)
+
+
+def busy(survey: ManagerSurvey, reach: Reach) -> Objections:
+    """Work that is under way refuses every fault. A lock without a task endangers only its own guest."""
+    tasks = [task for task in survey.tasks if task.type in BUSY]
+    yield from (TASK(task.node, task=f"{task.type} {task.id}".strip()) for task in tasks)
+    for sid, guest in sorted(survey.guests.items()):
+        if guest.lock in IDLE_LOCKS:
+            continue
+        kind, _, number = sid.partition(":")
+        # a backup of several guests names none
+        if any(task.id == number or (not task.id and task in tasks) for task in survey.tasks):
+            yield LOCKED(sid, lock=guest.lock)
+        elif {sid, guest.node} & touched(survey, reach) or sid in reach.guests.hung:
+            tool = "qm" if kind == "vm" else "pct"
+            yield STALE_LOCK(sid, lock=guest.lock, tool=tool, number=number, node=guest.node)
+    yield from (MOVING(sid, state=state) for sid, state in sorted(survey.unsettled.items()) if state != GIVEN_UP)
+
+
+IN_ERROR = objection(
+    "ha-gave-up",
+    "HA has given up {subject} (state error), and would do nothing more for it",
+    "Repair the guest, then type `ha-manager set {subject} --state disabled`, and the same with `--state started`",
+)
+
+
+def given_up(survey: ManagerSurvey, reach: Reach) -> Objections:
+    yield from (IN_ERROR(sid) for sid, state in sorted(survey.unsettled.items()) if state == GIVEN_UP)
+
+
+CLOCK_UNKNOWN = objection(
+    "clock-unknown", "the clock of {subject} could not be read", "Repair SSH to {subject}", Cause.UNKNOWN
+)
+CLOCK_VAGUE = objection(
+    "clock-too-vague",
+    "SSH to {subject} is so slow that we know its clock only to ± {error:.1f} s",
+    "Run the tests from a machine with a faster connection to the nodes",
+    Cause.RUN,
+)
+CLOCKS_APART = objection(
+    "clocks-apart",
+    "the clock of {ahead} is {seconds:.1f} s ahead of the clock of {behind}, and {limit:g} s are allowed",
+    "Check the time servers of both with `chronyc tracking`",
+)
+
+
+def clocks(survey: ManagerSurvey, reach: Reach) -> Objections:
+    unsure = [
+        *map(CLOCK_UNKNOWN, sorted(survey.online - survey.clocks.keys())),
+        *(CLOCK_VAGUE(node, error=clock.error) for node, clock in survey.clocks.items() if clock.error > CLOCKS),
     ]
-    advice = f", or where no task runs and a lock was left behind type {', '.join(forgotten)}" if forgotten else ""
-    return f"under way: {', '.join(sorted(busy))}; wait until that has ended{advice}"
-
-
-def given_up(survey: ManagerSurvey, reach: Reach) -> str | None:
-    given_up = sorted(sid for sid, word in survey.unsettled.items() if word == GIVEN_UP)
-    if not given_up:
-        return None
-    return (
-        f"HA: it gave up {', '.join(given_up)} (state {GIVEN_UP}) and would do nothing more for it; repair it, then "
-        f"`ha-manager set SID --state disabled`, and `--state started`"
-    )
-
-
-def clocks(survey: ManagerSurvey, reach: Reach) -> str | None:
-    unread = sorted(survey.online - survey.clocks.keys())
-    if unread:
-        return f"clocks: that of {', '.join(unread)} could not be read; repair SSH to it"
-    if vague := sorted(node for node, clock in survey.clocks.items() if clock.error > CLOCKS):
-        worst = max(survey.clocks[node].error for node in vague)
-        return f"clocks: that of {', '.join(vague)} is known to ± {worst:.1f} s only; SSH to it is too slow to tell"
+    if unsure:
+        yield from unsure
+        return
     bounds = {"this machine": (0.0, 0.0)} | {
         node: (clock.offset - clock.error, clock.offset + clock.error) for node, clock in survey.clocks.items()
     }
     first = min(bounds, key=lambda name: bounds[name][1])
     last = max(bounds, key=lambda name: bounds[name][0])
     apart = bounds[last][0] - bounds[first][1]  # without the errors of both readings
-    if apart <= CLOCKS:
-        return None
-    return f"clocks: {last} is ahead of {first} by {apart:.1f} s, more than {CLOCKS:g} s; `chronyc tracking` on both"
+    if apart > CLOCKS:
+        yield CLOCKS_APART(ahead=last, behind=first, seconds=round(apart, 1), limit=CLOCKS)

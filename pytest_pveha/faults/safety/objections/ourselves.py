@@ -9,13 +9,15 @@ from ipaddress import ip_address
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Reach
+from pytest_pveha.faults.safety.objections.codes import Cause, Objections, objection
 from pytest_pveha.faults.safety.objections.guests import hit
 from pytest_pveha.faults.safety.objections.survey import Survey
-from pytest_pveha.faults.safety.objections.words import listed
+from pytest_pveha.faults.safety.objections.words import listed, only
 from pytest_pveha.handles.access import HOW
 from pytest_pveha.handles.cluster import GuestRow
 from pytest_pveha.handles.node import ADDRESSES, VOTES, WAY
 from pytest_pveha.observe.identity import own_marks
+from pytest_pveha.terms.finding import literal
 
 WHAT_FOR = {
     "Sys.Audit": "to see the cluster",
@@ -103,47 +105,68 @@ class OwnSurvey(Survey):
         return frozenset()
 
 
-def controller(survey: OwnSurvey, reach: Reach) -> str | None:
-    if survey.controller_guest is None:
-        return None
-    return f"this machine is {survey.controller_guest}, a guest of the cluster under test; run from outside it"
+_OUTSIDE = "Run the tests from a machine outside the cluster"
+INSIDE = objection(
+    "run-inside-cluster", "the tests run in {subject}, a guest of the cluster under test", _OUTSIDE, Cause.RUN
+)
 
 
-def sight(survey: OwnSurvey, reach: Reach) -> str | None:
+def controller(survey: OwnSurvey, reach: Reach) -> Objections:
+    if survey.controller_guest is not None:
+        yield INSIDE(survey.controller_guest)
+
+
+BLIND = objection(
+    "no-survivor-responds",
+    "no node that would be left responds over {protocol}, so we could neither watch nor undo the fault",
+    "Repair {protocol} access to the other nodes, or add their addresses to the inventory",
+)
+
+
+def sight(survey: OwnSurvey, reach: Reach) -> Objections:
     if not survey.online - reach.nodes:
-        return None  # all nodes are lost: that is for the votes to judge, and the BMCs still answer
-    for what, answered in (("API", survey.api_answered), ("SSH", survey.ssh_answered)):
+        return  # all nodes are lost: that is for the votes to judge, and the BMCs still answer
+    for protocol, answered in (("API", survey.api_answered), ("SSH", survey.ssh_answered)):
         if not answered - reach.nodes:
-            outside = f", and nobody outside of {listed(reach.nodes)}"
-            who = (
-                f"only {listed(answered)} answered over {what}{outside}"
-                if answered
-                else f"no node answered over {what}"
-            )
-            return (
-                f"sight: {who}: what would happen could be neither seen nor undone; repair or add a way to the others"
-            )
-    return None
+            yield BLIND(only(reach.nodes), f"only {listed(answered)} responded" if answered else "", protocol=protocol)
 
 
-def way(survey: OwnSurvey, reach: Reach) -> str | None:
+ROUTE_UNKNOWN = objection(
+    "route-unknown",
+    "we can't tell whether our connection to {subject} runs through another node",
+    "Check that `printenv SSH_CONNECTION` works over SSH on {subject}",
+    Cause.UNKNOWN,
+)
+ROUTE_LOST = objection(
+    "route-through-victim",
+    "our connection to {node} runs through {subject} ({address}), so we could neither watch nor undo its loss",
+    f"{_OUTSIDE}, without a node as jump host",
+    Cause.RUN,
+)
+
+
+def way(survey: OwnSurvey, reach: Reach) -> Objections:
     """A node may be our jump host, or this very machine. Then the other nodes see us come from its address."""
-    others = (survey.ssh_answered & survey.online) - reach.nodes
-    if untold := sorted(others - survey.seen_from.keys()):
-        return f"way: {', '.join(untold)} did not tell from where it sees us come, so what is on our way is not known"
-    for node in sorted(others):
+    for node in sorted((survey.ssh_answered & survey.online) - reach.nodes):
+        if (address := survey.seen_from.get(node)) is None:
+            yield ROUTE_UNKNOWN(node)
         for lost in sorted(reach.nodes):
-            if survey.seen_from[node] in survey.addresses.get(lost, ()):
-                return (
-                    f"way: {node} sees us come from {survey.seen_from[node]}, which is {lost}: with {lost} our way to "
-                    f"{node} is lost, and what happens could be neither seen nor undone; run from outside the cluster"
-                )
-    return None
+            if address in survey.addresses.get(lost, ()):
+                yield ROUTE_LOST(lost, node=node, address=address)
 
 
-def privileges(survey: OwnSurvey, reach: Reach) -> str | None:
-    missing = lacking(survey.privileges, needs(survey.guests, reach)) if survey.proxmox else ""
-    return f"token: {missing}" if missing else None
+NO_PRIVILEGE = objection(
+    "token-lacks-privilege",
+    "our API token lacks {privilege} on {paths}, which it needs {purpose}",
+    f"The token needs {{privilege}}; {literal(HOW)}",
+    Cause.RUN,
+)
+
+
+def privileges(survey: OwnSurvey, reach: Reach) -> Objections:
+    if survey.proxmox:
+        for privilege, paths in _missing(survey.privileges, needs(survey.guests, reach)).items():
+            yield NO_PRIVILEGE(privilege=_called(privilege), paths=paths, purpose=_purpose(privilege))
 
 
 def needs(guests: Mapping[str, GuestRow], reach: Reach) -> frozenset[tuple[str, str]]:
@@ -154,23 +177,27 @@ def needs(guests: Mapping[str, GuestRow], reach: Reach) -> frozenset[tuple[str, 
 
 
 def lacking(held: Mapping[str, Mapping[str, bool]], needed: frozenset[tuple[str, str]]) -> str:
-    """Say which of the needed (path, privilege) pairs our API token lacks, what for, and what to type; empty if none.
+    """Say which needed (path, privilege) pairs our API token lacks, what for, and what to type; empty if none."""
+    wanted = "; ".join(
+        f"{_called(privilege)} on {', '.join(paths)} ({_purpose(privilege)})"
+        for privilege, paths in _missing(held, needed).items()
+    )
+    return f"our API token has not {wanted}; {HOW}" if wanted else ""
 
-    Of several privileges with ``|`` between them one is enough.
-    """
+
+def _missing(held: Mapping[str, Mapping[str, bool]], needed: frozenset[tuple[str, str]]) -> dict[str, list[str]]:
+    """Return each privilege that is lacking, with its paths. Of several with ``|`` between them one is enough."""
     missing: dict[str, list[str]] = {}
     for path, privilege in sorted(needed):
         below = [held.get(path, {}).get(name) for name in privilege.split("|")]
         # on /vms it must also hold on the paths below: a guest that the API hides from us could fall unnoticed
         if all(holds is None or (path == "/vms" and not holds) for holds in below):
             missing.setdefault(privilege, []).append(path)
-    if not missing:
-        return ""
-    wanted = "; ".join(
-        f"{_called(privilege)} on {', '.join(paths)} ({WHAT_FOR[privilege.partition('|')[0]]})"
-        for privilege, paths in sorted(missing.items())
-    )
-    return f"our API token has not {wanted}; {HOW}"
+    return dict(sorted(missing.items()))
+
+
+def _purpose(privilege: str) -> str:
+    return WHAT_FOR[privilege.partition("|")[0]]
 
 
 def _called(privilege: str) -> str:

@@ -15,6 +15,7 @@ from pytest_pveha.handles.cluster import GuestRow, Membership, Rules
 from pytest_pveha.handles.node import ADDRESSES, PROCESSES, VOTES, WAY, Node
 from pytest_pveha.handles.shell_reading import Answers, Reading, printed
 from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.terms.finding import Finding
 
 T = TypeVar("T")
 
@@ -26,7 +27,7 @@ CONFIG = printed("cat", "/etc/corosync/corosync.conf")
 
 @dataclass(frozen=True, slots=True)
 class Terms:
-    """Facts that only the inventory provides."""
+    """Facts that the inventory and the gate provide."""
 
     permitted: frozenset[str] | None
     """Guests that may go down; None: all."""
@@ -34,6 +35,8 @@ class Terms:
     """Guests and nodes that no fault may reach, whatever is permitted."""
     qdevice: str | None = None
     """The quorum device's algorithm; None: there is no device in scope."""
+    unfit: tuple[Finding, ...] = ()
+    """What the gate found about single guests and nodes. No fault may take these down or move them."""
 
 
 class Survey:

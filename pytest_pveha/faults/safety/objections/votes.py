@@ -6,8 +6,9 @@ from collections.abc import Mapping
 from functools import cached_property
 
 from pytest_pveha.faults.fault import Reach
+from pytest_pveha.faults.safety.objections.codes import Cause, Objections, objection
 from pytest_pveha.faults.safety.objections.survey import CONFIG, Survey
-from pytest_pveha.faults.safety.objections.words import listed
+from pytest_pveha.faults.safety.objections.words import only
 from pytest_pveha.handles import corosync
 from pytest_pveha.handles.cluster import Totem
 from pytest_pveha.handles.node import VOTES, Votes
@@ -75,105 +76,154 @@ class VoteSurvey(Survey):
         return self.ask_first(self.members(), lambda node: node.command(self.deadline(), "cat", _SHARED_CONFIG))
 
 
-def enough(survey: VoteSurvey, reach: Reach) -> str | None:
+VOTES_UNKNOWN = objection(
+    "votes-unknown",
+    "no node reports its votes, so we can't tell whether the rest would stay quorate",
+    "Check that `{command}` works over SSH on the nodes, and returns quickly",
+    Cause.UNKNOWN,
+)
+NOT_QUORATE = objection(
+    "not-quorate-now",
+    "the cluster isn't quorate: it has {present} of {expected} votes",
+    "Bring back the nodes that `pvecm status` misses",
+)
+DEVICE_NEEDED = objection(
+    "quorum-device-needed",
+    "without the quorum device the cluster would lose quorum: {left} votes would be left, and it takes {needed}",
+    "Bring back the nodes that `pvecm status` misses",
+)
+TOO_FEW = objection(
+    "votes-too-few",
+    "without {nodes} the other nodes would lose quorum and reset themselves",
+    "Bring back missing nodes, or add a quorum device with `pvecm qdevice setup`",
+)
+
+
+def enough(survey: VoteSurvey, reach: Reach) -> Objections:
     if reach.quorum.intended or _undescribed_device(survey):
-        return None
+        return
     if not survey.counted:
-        asked = "pvecm status" if survey.proxmox else "corosync-quorumtool -s"
-        return (
-            f"votes: no node says what it counts, so it cannot be told what would be left; does `{asked}` fail there, "
-            f"or take too long?"
-        )
+        yield VOTES_UNKNOWN(command="pvecm status" if survey.proxmox else "corosync-quorumtool -s")
+        return
+    present, needed, expected = _present(survey), _needed(survey), _expected(survey)
+    device = survey.device_votes if reach.quorum.device and survey.qdevice_connected else 0
+    left = present - device - sum(survey.votes.get(node, 0) for node in reach.nodes & survey.online)
     if not survey.quorate:
-        return f"the cluster is not quorate now ({_present(survey)} of {_expected(survey)} votes)"
-    held = [node for node in reach.nodes if node in survey.online]
-    lost = sum(survey.votes.get(node, 0) for node in held)
-    present, needed = _present(survey), _needed(survey)
-    if reach.quorum.device:
-        present -= survey.device_votes if survey.qdevice_connected else 0
-        if present < needed:
-            return f"votes: {present} are left without the quorum device's, and {needed} are needed"
-    if present - lost >= needed:
-        return None
-    return (
-        f"votes: {present} present − {lost} of {listed(reach.nodes)} = {present - lost}, "
-        f"and {needed} of {_expected(survey)} are needed: the rest would lose quorum and reset itself"
-    )
+        yield NOT_QUORATE(present=present, expected=expected)
+    elif reach.quorum.device and present - device < needed:
+        yield DEVICE_NEEDED(left=present - device, needed=needed)
+    elif left < needed:
+        figures = f"{left} of {expected} votes would be left, and quorum takes {needed}"
+        yield TOO_FEW(only(reach.nodes), figures, nodes=sorted(reach.nodes), left=left, needed=needed)
 
 
-def two_halves(survey: VoteSurvey, reach: Reach) -> str | None:
+TWO_NODE_LEFT_ON = objection(
+    "two-node-left-on",
+    "corosync.conf still says `two_node` with {count} nodes, so after an outage none is quorate until all are back",
+    "Remove that line from /etc/pve/corosync.conf, and raise config_version",
+)
+SPLIT_BRAIN = objection(
+    "two-node-split",
+    "in two-node mode both nodes stay quorate when they are cut apart, and both would run the guests",
+    "Replace `two_node` by a quorum device (`pvecm qdevice setup`)",
+)
+
+
+def two_halves(survey: VoteSurvey, reach: Reach) -> Objections:
     if len(survey.votes) > 2 and any(TWO_NODE in votes.flags for votes in survey.counted.values()):
-        return (
-            f"votes: corosync.conf still says `two_node`, and there are {len(survey.votes)} nodes: after an outage "
-            f"of all, none is quorate before every one is back; remove that line, and count up config_version"
-        )
-    if not (_two_node(survey) and reach.quorum.splits):
-        return None
-    return (
-        "votes: in two-node mode each half stays quorate by itself when they are cut from each other, and both would "
-        "run the guests; give the cluster a quorum device instead"
-    )
+        yield TWO_NODE_LEFT_ON(count=len(survey.votes))
+    elif _two_node(survey) and reach.quorum.splits:
+        yield SPLIT_BRAIN()
 
 
-def override(survey: VoteSurvey, reach: Reach) -> str | None:
-    wrong = {node: votes.expected for node, votes in survey.counted.items() if votes.expected != _configured(survey)}
-    if not wrong:
-        return None
-    if _undescribed_device(survey):
-        return "votes: a quorum device votes on this cluster, and the inventory has no `quorum_device`; describe it"
-    expected = ", ".join(f"{node} expects {votes}" for node, votes in sorted(wrong.items()))
-    return (
-        f"votes: {expected}, and {_configured(survey)} are configured: somebody typed `pvecm expected`, or a change is "
-        f"not finished; type `pvecm expected {_configured(survey)}`"
-    )
+DEVICE_UNDESCRIBED = objection(
+    "quorum-device-undescribed",
+    "a quorum device votes in this cluster, but the inventory doesn't describe it",
+    "Add the block quorum_device to the inventory",
+)
+OVERRIDDEN = objection(
+    "expected-votes-overridden",
+    "{subject} expects {expected} votes, but {configured} are configured",
+    "If nobody is changing the cluster now, type `pvecm expected {configured}`",
+)
 
 
-def config(survey: VoteSurvey, reach: Reach) -> str | None:
+def override(survey: VoteSurvey, reach: Reach) -> Objections:
+    configured = _configured(survey)
+    wrong = {node: votes.expected for node, votes in sorted(survey.counted.items()) if votes.expected != configured}
+    if wrong and _undescribed_device(survey):
+        yield DEVICE_UNDESCRIBED()
+    else:
+        yield from (OVERRIDDEN(node, expected=votes, configured=configured) for node, votes in wrong.items())
+
+
+SHARED_UNKNOWN = objection(
+    "cluster-corosync-conf-unknown",
+    "the cluster's corosync.conf could not be read, so we can't compare the nodes' copies",
+    "Repair SSH to the nodes",
+    Cause.UNKNOWN,
+)
+CONFIG_UNKNOWN = objection(
+    "node-corosync-conf-unknown",
+    "the corosync.conf of {subject} could not be read",
+    "Repair SSH to {subject}",
+    Cause.UNKNOWN,
+)
+CONFIG_DIFFERS = objection(
+    "corosync-conf-differs",
+    "the corosync.conf of {subject} differs from the cluster's, so the node might not rejoin",
+    "Copy /etc/pve/corosync.conf to /etc/corosync/ on {subject}, and type `corosync-cfgtool -R`",
+)
+
+
+def config(survey: VoteSurvey, reach: Reach) -> Objections:
     if survey.shared_config is None:
-        return "corosync.conf: the cluster's copy could not be read, so it cannot be told whether the nodes' are equal"
-    unread = sorted(survey.online - survey.configs.keys())
-    if unread:
-        return f"corosync.conf: that of {', '.join(unread)} could not be read; repair SSH to it"
-    other = sorted(node for node in survey.online if survey.configs[node] != survey.shared_config)
-    if not other:
-        return None
-    return (
-        f"corosync.conf: that of {', '.join(other)} is not the cluster's (/etc/pve/corosync.conf): the rings may not "
-        f"form again; copy it there and reload corosync"
-    )
+        yield SHARED_UNKNOWN()
+        return
+    for node in sorted(survey.online):
+        if node not in survey.configs:
+            yield CONFIG_UNKNOWN(node)
+        elif survey.configs[node] != survey.shared_config:
+            yield CONFIG_DIFFERS(node)
 
 
-def membership_time(survey: VoteSurvey, reach: Reach) -> str | None:
+SLOW_MEMBERSHIP = objection(
+    "membership-too-slow",
+    "corosync needs up to {seconds:.1f} s to form a new membership, so the loss of one node could reset all others",
+    "Lower {setting} in corosync.conf until that takes less than {limit:g} s",
+)
+
+
+def membership_time(survey: VoteSurvey, reach: Reach) -> Objections:
     if not reach.costs_membership:
-        return None
+        return
     ring = corosync.Ring.of(survey.totem)
     waits = QDEVICE_WAIT if survey.device_votes and not survey.qdevice_connected else 0.0
     needed = ring.token + ring.consensus + MEMBERSHIP_EXTRA + waits
     if needed < MEMBERSHIP_LIMIT:
-        return None
-    qdevice = f" + {waits:g} s (a qdevice is configured and not connected)" if waits else ""
-    rounds, lower = f"{1 + corosync.CONSENSUS:g} × token {ring.token:g} s", "totem.token_coefficient"
-    if ring.agreement is not None:
-        rounds, lower = (
-            f"token {ring.token:g} s + totem.consensus {ring.consensus:g} s",
-            "totem.token or totem.consensus",
-        )
-    return (
-        f"membership: {rounds} + {MEMBERSHIP_EXTRA:g} s{qdevice} = {needed:.1f} s, not below {MEMBERSHIP_LIMIT:g} s: "
-        f"one node's loss could let every watchdog expire; lower {lower}"
-    )
+        return
+    qdevice = f" + {waits:g} s for the quorum device, which isn't connected" if waits else ""
+    figures = f"token {ring.token:g} s + consensus {ring.consensus:g} s + {MEMBERSHIP_EXTRA:g} s{qdevice}"
+    setting = "totem.token_coefficient" if ring.agreement is None else "totem.token or totem.consensus"
+    yield SLOW_MEMBERSHIP("", figures, seconds=round(needed, 1), limit=MEMBERSHIP_LIMIT, setting=setting)
 
 
-def brief(survey: VoteSurvey, reach: Reach) -> str | None:
+CUT_TOO_LONG = objection(
+    "cut-outlasts-watchdog",
+    "a cut of {seconds:.1f} s is meant to reset no node, but a watchdog might fire before the nodes have rejoined",
+    "Shorten the cut, or lower totem.token in corosync.conf",
+)
+
+
+def brief(survey: VoteSurvey, reach: Reach) -> Objections:
     """A cut that is to reset no node must end before the first watchdog expires, even if only the nodes undo it."""
     ring = corosync.Ring.of(survey.totem)
-    if not reach.act.undone_by or ring.harmless(reach.act.undone_by):
-        return None
-    return (
-        f"watchdogs: the nodes undo this cut after {reach.act.undone_by:.1f} s, and are one ring again up to "
-        f"{ring.consensus + corosync.REJOIN:.1f} s later; a watchdog may bite "
-        f"{corosync.WATCHDOG_GIVES_UP:g} s after the cut"
-    )
+    if reach.act.undone_by and not ring.harmless(reach.act.undone_by):
+        figures = (
+            f"rejoining takes up to {ring.consensus + corosync.REJOIN:.1f} s, and a watchdog may fire "
+            f"{corosync.WATCHDOG_GIVES_UP:g} s after the cut"
+        )
+        yield CUT_TOO_LONG("", figures, seconds=reach.act.undone_by)
 
 
 def _present(survey: VoteSurvey) -> int:

@@ -11,6 +11,11 @@ def listed(names: frozenset[str] | Mapping[str, object]) -> str:
     return ", ".join(sorted(names)) or "nobody"
 
 
+def only(names: frozenset[str]) -> str:
+    """Return the name as a finding's subject if there is just one; else nothing."""
+    return next(iter(names)) if len(names) == 1 else ""
+
+
 def target(reach: Reach) -> str:
     """Name what the fault would hit."""
     osds = [f"osd.{osd}" for osd in sorted(reach.ceph.osds)]

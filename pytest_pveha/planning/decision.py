@@ -1,0 +1,104 @@
+"""The one decision about each destructive test, for plans, rehearsals and runs: will it be refused, and why?"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
+
+from pytest_pveha.faults.fault import Reach
+from pytest_pveha.faults.safety.objections.codes import Cause, cause_of
+from pytest_pveha.history import History
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.planning.predictions import Prediction, prediction_for
+from pytest_pveha.planning.reaches import OsdsOn, touched, ways
+from pytest_pveha.run.gate import Gate
+from pytest_pveha.run.plan import PlanScene
+from pytest_pveha.selection.order import restore_unproven, safer_failure
+from pytest_pveha.selection.suite_test import SuiteTest
+from pytest_pveha.terms.finding import Finding
+
+PREDICTED = "predicted"
+"""Stands for the verdict of a test that failed as its site's configuration predicts. It stops no riskier test."""
+
+Earlier = Sequence[tuple[SuiteTest, str]]
+"""The run's earlier tests with their verdicts."""
+
+
+@dataclass(frozen=True, slots=True)
+class Decision:
+    """What is known about a test before it begins."""
+
+    refused: tuple[Finding, ...] = ()
+    """Why it can't run."""
+    doubts: tuple[Finding, ...] = ()
+    """What refuses it if the run chooses a certain node, or if work that is under way doesn't end in time."""
+    predicted: tuple[Finding, ...] = ()
+    """Why it will fail."""
+
+
+@dataclass(frozen=True, slots=True)
+class Knowledge:
+    """What decisions rest on.
+
+    A plan asks the interlock beforehand. A run leaves that out here, because it asks again right before each fault.
+    """
+
+    inventory: InventoryFile
+    history: History
+    scene: PlanScene
+    gate: Gate = field(default_factory=Gate)
+    objections: Callable[[Reach], Sequence[Finding]] = lambda reach: ()
+    osds_on: OsdsOn = lambda node: ()
+    predicts: Callable[[Prediction], Sequence[Finding]] = lambda prediction: ()
+    keep_going: bool = False
+    """Whether riskier tests run after a failure."""
+
+    def decide(self, test: SuiteTest, targets: Sequence[str], earlier: Earlier) -> Decision:
+        """Decide about a destructive test.
+
+        Args:
+            targets: what it hits, or the nodes among which the run will choose.
+        """
+        if refused := self.gate.shut or self._by_order(test, earlier):
+            return Decision(refused)
+        possible = ways(test, targets, self.scene, self.osds_on)
+        against = [[finding for reach in way for finding in self._against(reach)] for way in possible]
+        found = _each_once(finding for of_way in against for finding in of_way)
+        if against and all(any(map(_lasts, of_way)) for of_way in against):
+            return Decision(tuple(filter(_lasts, found)))
+        hit = {""}.union(*(touched(reach, self.scene) for way in possible for reach in way))
+        return Decision(doubts=found, predicted=tuple(one for one in self._predicted(test) if one.subject in hit))
+
+    def foresee(self, tests: Iterable[tuple[SuiteTest, Sequence[str]]]) -> dict[str, Decision]:
+        """Decide about these tests and their targets in their order, as if all that may run were accepted."""
+        decisions: dict[str, Decision] = {}
+        earlier: list[tuple[SuiteTest, str]] = []
+        for test, targets in tests:
+            decision = decisions[test.id] = self.decide(test, targets, earlier)
+            earlier.append(
+                (test, "not proven" if decision.refused else PREDICTED if decision.predicted else "accepted")
+            )
+        return decisions
+
+    def _by_order(self, test: SuiteTest, earlier: Earlier) -> tuple[Finding, ...]:
+        backup = self.inventory.model.backup
+        why = None if self.keep_going else safer_failure(test, earlier)
+        if why is None and backup is not None and backup.restore is not None and backup.restore.required:
+            why = restore_unproven(test, earlier, self.history)
+        return () if why is None else (why,)
+
+    def _against(self, reach: Reach) -> list[Finding]:
+        names = touched(reach, self.scene)
+        return [*(finding for finding in self.gate.narrow if finding.subject in names), *self.objections(reach)]
+
+    def _predicted(self, test: SuiteTest) -> Sequence[Finding]:
+        prediction = prediction_for(test)
+        return () if prediction is None else self.predicts(prediction)
+
+
+def _lasts(finding: Finding) -> bool:
+    return cause_of(finding) is not Cause.PASSING
+
+
+def _each_once(findings: Iterable[Finding]) -> tuple[Finding, ...]:
+    return tuple(dict.fromkeys(findings))

@@ -1,0 +1,73 @@
+"""Tests whose failure follows from the site's configuration."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+
+from pytest_pveha.errors import SiteError
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.readiness.storage import replica_rpo
+from pytest_pveha.scenario.policies import MIGRATE, policy_name
+from pytest_pveha.selection.suite_test import SuiteTest
+from pytest_pveha.terms.finding import Finding, define
+
+NO_MIGRATION = define(
+    "migration-required",
+    "the inventory requires migration before a reboot, but the shutdown policy is {policy}",
+    "Type `pvesh set /cluster/options --ha shutdown_policy=migrate`",
+)
+
+
+def _no_migration(inventory: InventoryFile, observer: Observer) -> Sequence[Finding]:
+    if not inventory.model.objectives.migrate_before_reboot or not observer.site.cluster.proxmox:
+        return ()
+    name = policy_name(observer.site)
+    return () if name == MIGRATE else (NO_MIGRATION(policy=name),)
+
+
+def _rare_replication(inventory: InventoryFile, observer: Observer) -> Sequence[Finding]:
+    del inventory
+    found = replica_rpo.ask(observer).found(replica_rpo.code, replica_rpo.title)
+    return [finding for finding in found if finding.verdict == "rejected"]
+
+
+@dataclass(frozen=True, slots=True)
+class Prediction:
+    """A setting that makes a test fail."""
+
+    test: str
+    """The name of the test's function."""
+    read: Callable[[InventoryFile, Observer], Sequence[Finding]]
+    explains: frozenset[str]
+    """The codes that the test then finds. Any other failure is news."""
+
+    def findings(self, inventory: InventoryFile, observer: Observer) -> tuple[Finding, ...]:
+        """Return what is wrong with the setting; nothing if it is right, or can't be read."""
+        try:
+            return tuple(self.read(inventory, observer))
+        except SiteError:  # no prediction is made, and the readiness checks say why
+            return ()
+
+
+PREDICTIONS = (
+    Prediction("test_guests_move_before_a_reboot", _no_migration, frozenset({"not_moved", "downtime"})),
+    Prediction(
+        "test_failover_to_a_replica", _rare_replication, frozenset({"worst_lost_span", "lost_span", "data_loss"})
+    ),
+)
+
+
+def prediction_for(test: SuiteTest) -> Prediction | None:
+    """Return the setting that can decide this test, if there is one."""
+    name = getattr(test.item, "originalname", "")
+    return next((prediction for prediction in PREDICTIONS if prediction.test == name), None)
+
+
+def was_predicted(test: SuiteTest, found: Iterable[Finding], inventory: InventoryFile, observer: Observer) -> bool:
+    """Return whether the site's configuration explains all that counts against this test."""
+    prediction, codes = prediction_for(test), {finding.code for finding in found if finding.counts}
+    if prediction is None or not codes or not codes <= prediction.explains:
+        return False
+    return bool(prediction.findings(inventory, observer))

@@ -1,0 +1,92 @@
+"""What a test's faults will take away, as far as its marks and targets tell before it runs."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from pytest_pveha.faults.catalogue import by_kind
+from pytest_pveha.faults.ceph import CephNetworkCut, OsdKilled, OsdLost
+from pytest_pveha.faults.fault import Act, CephLoss, GuestLoss, QuorumLoss, Reach
+from pytest_pveha.faults.maintenance import Maintenance
+from pytest_pveha.faults.network import Partition, QdeviceLoss
+from pytest_pveha.faults.safety.forecast import NOTHING
+from pytest_pveha.faults.shutdown import CleanPowerOff, CleanReboot
+from pytest_pveha.run.first_loss import losses
+from pytest_pveha.run.plan import PlanScene
+from pytest_pveha.selection.suite_test import SuiteTest
+
+Way = tuple[Reach, ...]
+"""What a test takes away, fault by fault, if the run chooses certain targets for it."""
+
+OsdsOn = Callable[[str], Sequence[int]]
+
+_SHUTDOWNS = frozenset({CleanReboot.kind, CleanPowerOff.kind})
+
+
+def ways(test: SuiteTest, targets: Sequence[str], scene: PlanScene, osds_on: OsdsOn) -> list[Way]:
+    """Return each way that the test may go. There are several if the run chooses its nodes later.
+
+    Args:
+        targets: what the test hits, or the nodes among which the run will choose.
+    """
+    assert test.declared is not None
+    kinds, known = set(test.declared.breaks), by_kind()
+    if "guest" in test.params and test.declared.families == ("guest",):
+        return [(_beside(guests=GuestLoss(down=frozenset({str(test.params["guest"])}))),)]
+    if kinds & _SHUTDOWNS or any(known[kind] in losses() for kind in kinds):
+        return _node_losses(test, kinds, targets, scene)
+    if QdeviceLoss.kind in kinds:
+        return [(_beside(quorum=QuorumLoss(device=True)),)]
+    return [(_part_of(node, test, kinds, scene, osds_on),) for node in targets] or [(NOTHING,)]
+
+
+def _node_losses(test: SuiteTest, kinds: set[str], targets: Sequence[str], scene: PlanScene) -> list[Way]:
+    assert test.declared is not None
+
+    def loss(*nodes: str, quorum: bool = False) -> Reach:
+        asked = frozenset(
+            (f"/nodes/{node}", "Sys.PowerMgmt") for node in nodes if kinds <= {*_SHUTDOWNS, Maintenance.kind}
+        )
+        cut = QuorumLoss(intended=quorum, splits=Partition.kind in kinds)
+        return Reach(frozenset(nodes), quorum=cut, act=Act(privileges=asked))
+
+    side = str(test.params.get("minority") or "")
+    if {"room", "feed"} & test.params.keys() or "+" in side or side.startswith("others-"):
+        known = len(targets) < len(scene.nodes)
+        return [(loss(*targets),)] if known else [(loss(node),) for node in targets]
+    if {"victim", "minority", "node", "guest"} & test.params.keys():
+        if test.losses > 1:
+            return [(loss(node), loss(second)) for node in targets for second in scene.nodes if second != node]
+        return [(loss(node),) for node in targets]
+    if test.declared.site_reset:
+        return [(loss(*targets, quorum=True),)]
+    if Maintenance.kind in kinds:  # every node in turn
+        return [tuple(loss(node) for node in targets)]
+    return [(loss(node, quorum=Partition.kind in kinds),) for node in targets]
+
+
+def _part_of(node: str, test: SuiteTest, kinds: set[str], scene: PlanScene, osds_on: OsdsOn) -> Reach:
+    """Return the reach of faults that leave the node running."""
+    if Maintenance.kind in kinds:
+        return _beside(guests=GuestLoss(emptied=frozenset({node})))
+    if kinds & {OsdKilled.kind, OsdLost.kind}:
+        return _beside(ceph=CephLoss(osds=frozenset(osds_on(node)[:1])))
+    if CephNetworkCut.kind in kinds:
+        public = test.params.get("network") == "public"
+        guests = frozenset(guest.id for guest in scene.guests if public and guest.node == node and guest.ha)
+        return _beside(ceph=CephLoss(osds=frozenset(osds_on(node))), guests=GuestLoss(down=guests))
+    return NOTHING
+
+
+def _beside(
+    *, quorum: QuorumLoss = NOTHING.quorum, guests: GuestLoss = NOTHING.guests, ceph: CephLoss = NOTHING.ceph
+) -> Reach:
+    """Return the reach of a fault that takes no node away."""
+    return Reach(frozenset(), costs_membership=False, quorum=quorum, guests=guests, ceph=ceph)
+
+
+def touched(reach: Reach, scene: PlanScene) -> frozenset[str]:
+    """Return the nodes and guests that such a fault takes down, empties or moves."""
+    emptied = reach.guests.emptied
+    guests = (guest.id for guest in scene.guests if guest.node in reach.nodes or (guest.ha and guest.node in emptied))
+    return frozenset({*reach.nodes, *emptied, *reach.guests.down, *guests})

@@ -1,0 +1,43 @@
+"""What the gate's findings refuse: every fault, or those that take one guest or node down."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from pytest_pveha.faults.safety.objections.survey import Terms
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.readiness.check import CheckResult
+from pytest_pveha.terms.finding import Finding
+
+_GUEST = re.compile(r"(vm|ct):\d+")
+
+
+@dataclass(frozen=True, slots=True)
+class Gate:
+    """The findings of the readiness checks before the first fault, at the site's levels."""
+
+    shut: tuple[Finding, ...] = ()
+    """Those that refuse every fault."""
+    narrow: tuple[Finding, ...] = ()
+    """Those about one guest or node. They refuse the faults that take it down or move it."""
+    warnings: tuple[Finding, ...] = ()
+
+    @classmethod
+    def of(cls, results: Iterable[CheckResult], inventory: InventoryFile) -> Gate:
+        """Sort the findings of these checks."""
+        answered = [result for result in results if result.answer.verdict != "not_there"]
+        shut: list[Finding] = []
+        narrow: list[Finding] = []
+        warnings: list[Finding] = []
+        for finding in inventory.levels.of(finding for result in answered for finding in result.findings):
+            single = finding.subject in inventory.model.nodes or _GUEST.fullmatch(finding.subject)
+            (warnings if not finding.counts else narrow if single else shut).append(finding)
+        return cls(tuple(shut), tuple(narrow), tuple(warnings))
+
+
+def site_terms(inventory: InventoryFile, gate: Gate | None = None) -> Terms:
+    """Return the interlock's terms without the consent, which says which guests may go down."""
+    device = inventory.model.quorum_device
+    return Terms(None, qdevice=device.algorithm if device else None, unfit=gate.narrow if gate else ())

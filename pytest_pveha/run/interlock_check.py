@@ -1,0 +1,63 @@
+"""The readiness check that asks everything that the interlock will ask before the loss of a node."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.faults.fault import Reach
+from pytest_pveha.faults.safety.forecast import NOTHING, Forecast
+from pytest_pveha.faults.safety.objections.codes import Cause, cause_of
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.observe.answer import Answer, wrong, yes
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.readiness.check import Check
+from pytest_pveha.run.gate import site_terms
+from pytest_pveha.terms.finding import Finding, carrying, in_words
+
+TITLE = "The interlock allows faults"
+
+
+def node_losses(inventory: InventoryFile) -> dict[str, Reach]:
+    """Return the loss of each node that may be broken, or of each node if there is no consent yet.
+
+    A cluster of one node has no such test, so it is asked about a fault that takes no node down.
+    """
+    consent, nodes = inventory.model.consent, list(inventory.model.nodes)
+    if len(nodes) < 2:
+        return {"a guest": NOTHING}
+    if not inventory.simulated and consent is not None and consent.destructive and "all" not in consent.targets:
+        nodes = [name for name in nodes if name in consent.targets] or nodes
+    return {name: Reach(frozenset({name})) for name in nodes}
+
+
+def interlock_check(inventory: InventoryFile) -> Check:
+    """Return the check. Asking it raises PreflightRefused if the site's lasting state makes a node's loss unsafe."""
+    consent = inventory.model.consent
+    consented = inventory.simulated or (consent is not None and consent.destructive)
+    terms = replace(site_terms(inventory), permitted=inventory.permitted, never_touch=inventory.never_touch)
+
+    def ask(observer: Observer) -> Answer:
+        forecast = Forecast(observer, terms)
+        found = (finding for reach in node_losses(inventory).values() for finding in forecast.objections(reach))
+        return answer_of(list(dict.fromkeys(found)), consented=consented)
+
+    return Check("interlock", TITLE, "Run “pveha plan” to see which tests would be refused", ask)
+
+
+def answer_of(objections: Sequence[Finding], *, consented: bool) -> Answer:
+    """Return the answer to these objections. Work that passes is only mentioned.
+
+    Args:
+        consented: faults are planned here. What stands in the way of the run alone is then a warning.
+
+    Raises:
+        PreflightRefused: an objection is about the site itself, or about something that couldn't be read.
+    """
+    if lasting := [finding for finding in objections if cause_of(finding) in (Cause.SITE, Cause.UNKNOWN)]:
+        raise carrying(PreflightRefused(f"the interlock would refuse: {in_words(lasting, len(lasting))}"), *lasting)
+    if consented and (ours := [finding for finding in objections if cause_of(finding) is Cause.RUN]):
+        return wrong(*(replace(finding, level="warning", verdict="rejected") for finding in ours))
+    later = f"; a fault would have to wait, or be refused: {in_words(objections)}" if objections else ""
+    return yes(f"nothing on the site stands against the loss of a node{later}")
