@@ -8,6 +8,7 @@ from typing import Any, TypeGuard
 import pytest
 
 from pytest_pveha.errors import PreflightRefused, PvehaError
+from pytest_pveha.faults.safety.forecast import Forecast
 from pytest_pveha.hooks.interruptions import Interruptions
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.selected_tests import SelectedTests
@@ -127,7 +128,8 @@ class Outcomes:
         """Raise PreflightRefused if the test can't run, whichever nodes it gets."""
         inventory, scene = run.declared, found_scene(run.declared, run.found)
         keep_going = inventory.simulated and self._config.getoption("--pveha-keep-going")
-        known = Knowledge(inventory, run.asked.history, scene, run.guard.gate, keep_going=keep_going)
+        ask = Forecast(run.observer, run.guard.terms).objections
+        known = Knowledge(inventory, run.asked.history, scene, run.guard.gate, ask, running=True, keep_going=keep_going)
         earlier = [(one, PREDICTED if one.id in self._predicted else verdict) for one, verdict in self._judged]
         if why := known.decide(test, candidates(inventory, scene, subject_of(test)), earlier).refused:
             raise carrying(PreflightRefused(in_words(why, len(why))), *why)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from pytest_pveha.faults.fault import Reach
@@ -10,7 +10,7 @@ from pytest_pveha.faults.safety.objections.codes import Cause, cause_of
 from pytest_pveha.history import History
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.planning.predictions import Prediction, prediction_for
-from pytest_pveha.planning.reaches import OsdsOn, touched, ways
+from pytest_pveha.planning.reaches import OsdsOn, Way, touched, ways
 from pytest_pveha.run.gate import Gate
 from pytest_pveha.run.plan import PlanScene
 from pytest_pveha.selection.order import restore_unproven, safer_failure
@@ -38,10 +38,7 @@ class Decision:
 
 @dataclass(frozen=True, slots=True)
 class Knowledge:
-    """What decisions rest on.
-
-    A plan asks the interlock beforehand. A run leaves that out here, because it asks again right before each fault.
-    """
+    """What decisions rest on."""
 
     inventory: InventoryFile
     history: History
@@ -50,6 +47,9 @@ class Knowledge:
     objections: Callable[[Reach], Sequence[Finding]] = lambda reach: ()
     osds_on: OsdsOn = lambda node: ()
     predicts: Callable[[Prediction], Sequence[Finding]] = lambda prediction: ()
+    running: bool = False
+    """Whether the test is about to begin. The interlock is then asked right before each fault, so it is asked here only
+    about a test with several, which must not be refused half-way."""
     keep_going: bool = False
     """Whether riskier tests run after a failure."""
 
@@ -62,7 +62,7 @@ class Knowledge:
         if refused := self.gate.shut or self._by_order(test, earlier):
             return Decision(refused)
         possible = ways(test, targets, self.scene, self.osds_on)
-        against = [[finding for reach in way for finding in self._against(reach)] for way in possible]
+        against = [list(self._against(way)) for way in possible]
         found = _each_once(finding for of_way in against for finding in of_way)
         if against and all(any(map(_lasts, of_way)) for of_way in against):
             return Decision(tuple(filter(_lasts, found)))
@@ -87,9 +87,12 @@ class Knowledge:
             why = restore_unproven(test, earlier, self.history)
         return () if why is None else (why,)
 
-    def _against(self, reach: Reach) -> list[Finding]:
-        names = touched(reach, self.scene)
-        return [*(finding for finding in self.gate.narrow if finding.subject in names), *self.objections(reach)]
+    def _against(self, way: Way) -> Iterator[Finding]:
+        for reach in way:
+            names = touched(reach, self.scene)
+            yield from (finding for finding in self.gate.narrow if finding.subject in names)
+            if len(way) > 1 or not self.running:
+                yield from self.objections(reach)
 
     def _predicted(self, test: SuiteTest) -> Sequence[Finding]:
         prediction = prediction_for(test)

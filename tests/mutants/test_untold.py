@@ -221,7 +221,7 @@ def test_what_cannot_be_told_is_not_broken(site: str) -> None:
 
 
 ELSEWHERE = {"clock-too-vague", "ha-armed-unknown", "survival-unknown", "ha-rule-not-understood", "stale-lock"}
-"""Objections that unit tests show, or tests/plugin/test_plan_is_true.py."""
+"""Objections that unit tests show, or a readiness test."""
 
 
 def test_every_objection_is_shown_by_a_running_site() -> None:

@@ -1,0 +1,40 @@
+"""A plan says beforehand that a site's first run will ask after its first loss of a node."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from pytest_pveha.history import History
+from pytest_pveha.judge.coverage import Cell, Proof
+from pytest_pveha.planning.preview import first_loss_notice
+from pytest_pveha.scenario.destructive_marker import Declared
+
+PROVEN = History(proofs=(Proof(Cell("power-cut", "", "pve1"), "2026-03-01", "a"),))
+
+
+def site(wish: str | None) -> Any:
+    return SimpleNamespace(simulated=False, model=SimpleNamespace(consent=SimpleNamespace(after_first_loss=wish)))
+
+
+def breaking(kind: str, event: str) -> Any:
+    return SimpleNamespace(id=event, event=event, declared=Declared(breaks=(kind,)))
+
+
+KILL, CUT, CRASH = breaking("guest-killed", "kill"), breaking("power-cut", "cut"), breaking("kernel-crash", "crash")
+
+
+@pytest.mark.parametrize(
+    ("wish", "history", "tests", "said"),
+    [
+        (None, History(), [KILL, CUT, CRASH], True),
+        ("continue", History(), [KILL, CUT, CRASH], False),
+        (None, PROVEN, [KILL, CUT, CRASH], False),
+        (None, History(), [KILL, CUT, CUT], False),
+        (None, History(), [KILL], False),
+    ],
+)
+def test_it_is_said_if_tests_would_be_left(wish: str | None, history: History, tests: list[Any], said: bool) -> None:
+    assert (first_loss_notice(site(wish), history, tests) is not None) is said
