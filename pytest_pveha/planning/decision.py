@@ -9,7 +9,7 @@ from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.objections.codes import Cause, cause_of
 from pytest_pveha.history import History
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.planning.predictions import Prediction, prediction_for
+from pytest_pveha.planning.predictions import Prediction, name_of, prediction_for
 from pytest_pveha.planning.reaches import OsdsOn, Way, touched, ways
 from pytest_pveha.run.gate import Gate
 from pytest_pveha.run.plan import PlanScene
@@ -34,6 +34,20 @@ class Decision:
     """What refuses it if the run chooses a certain node, or if work that is under way doesn't end in time."""
     predicted: tuple[Finding, ...] = ()
     """Why it will fail."""
+    skipped: tuple[Finding, ...] = ()
+    """Why it will skip itself, as not proven or not applicable."""
+
+    @property
+    def runs(self) -> bool:
+        """Whether it may come to a fault."""
+        return not self.refused and not self.skipped
+
+    @property
+    def verdict(self) -> str:
+        """Its verdict if all that isn't known goes well."""
+        if not self.runs:
+            return self.skipped[0].verdict if self.skipped else "not proven"
+        return PREDICTED if self.predicted else "accepted"
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +61,8 @@ class Knowledge:
     objections: Callable[[Reach], Sequence[Finding]] = lambda reach: ()
     osds_on: OsdsOn = lambda node: ()
     predicts: Callable[[Prediction], Sequence[Finding]] = lambda prediction: ()
+    skips: Callable[[str, str], Finding | None] = lambda test, target: None
+    """Says why the test with that name will skip itself on that target."""
     running: bool = False
     """Whether the test is about to begin. The interlock is then asked right before each fault, so it is asked here only
     about a test with several, which must not be refused half-way."""
@@ -61,6 +77,9 @@ class Knowledge:
         """
         if refused := self.gate.shut or self._by_order(test, earlier):
             return Decision(refused)
+        skips = [self.skips(name_of(test), target) for target in targets]
+        if skips and all(skips):
+            return Decision(skipped=_each_once(filter(None, skips)))
         possible = ways(test, targets, self.scene, self.osds_on)
         against = [list(self._against(way)) for way in possible]
         found = _each_once(finding for of_way in against for finding in of_way)
@@ -75,9 +94,7 @@ class Knowledge:
         earlier: list[tuple[SuiteTest, str]] = []
         for test, targets in tests:
             decision = decisions[test.id] = self.decide(test, targets, earlier)
-            earlier.append(
-                (test, "not proven" if decision.refused else PREDICTED if decision.predicted else "accepted")
-            )
+            earlier.append((test, decision.verdict))
         return decisions
 
     def _by_order(self, test: SuiteTest, earlier: Earlier) -> tuple[Finding, ...]:

@@ -59,10 +59,14 @@ PREDICTIONS = (
 )
 
 
+def name_of(test: SuiteTest) -> str:
+    """Return the name of the test's function, which copies of the suites share."""
+    return str(getattr(test.item, "originalname", ""))
+
+
 def prediction_for(test: SuiteTest) -> Prediction | None:
     """Return the setting that can decide this test, if there is one."""
-    name = getattr(test.item, "originalname", "")
-    return next((prediction for prediction in PREDICTIONS if prediction.test == name), None)
+    return next((prediction for prediction in PREDICTIONS if prediction.test == name_of(test)), None)
 
 
 def was_predicted(test: SuiteTest, found: Iterable[Finding], inventory: InventoryFile, observer: Observer) -> bool:

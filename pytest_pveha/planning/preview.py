@@ -6,7 +6,7 @@ import tempfile
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import cache
+from functools import cache, partial
 from itertools import islice
 from pathlib import Path
 from typing import Any
@@ -27,6 +27,7 @@ from pytest_pveha.planning.decision import Decision, Knowledge
 from pytest_pveha.planning.documents import ask_papers
 from pytest_pveha.planning.other_runs import ask_others
 from pytest_pveha.planning.rights import ask_rights
+from pytest_pveha.planning.skips import skip_of
 from pytest_pveha.readiness.checks import run_checks
 from pytest_pveha.readiness.organisation import date_of
 from pytest_pveha.report.plan import plan_lines
@@ -340,7 +341,7 @@ class Preview:
                 raise pytest.UsageError(f"--pveha-plan-json {path}: {error.strerror}") from None
         refused = refusals(document, self._inventory, LiveClock().utc())
         missing = self._missing_approval(document)
-        running = [test for test in tests if not decisions.get(test.id, Decision()).refused]
+        running = [test for test in tests if decisions.get(test.id, Decision()).runs]
         known, played = asked.history.seconds, list(_taking_time(running, scene))
         expected = estimate(running, known, scene)
         asks = first_loss_notice(
@@ -369,7 +370,9 @@ class Preview:
             now = LiveClock().utc().astimezone()
             whole = estimate(tests, known, scene).seconds  # what is refused now may be fixed by then
             lines += ["", *consent_block(self._inventory, document, scene, whole, now)]
-        hindered = any(one != Decision() for one in decisions.values()) or any(one.blocks for one in seen.troubles)
+        hindered = any(one.refused or one.doubts or one.predicted for one in decisions.values()) or any(
+            one.blocks for one in seen.troubles
+        )
         return lines, not (missing or any(refused.values()) or hindered)
 
     def _short_window(self, seconds: float) -> Iterator[str]:
@@ -423,6 +426,7 @@ class Preview:
                 Forecast(observer, site_terms(inventory, gate)).objections,
                 cache(lambda node: _osds(observer, node)),
                 cache(lambda prediction: prediction.findings(inventory, observer)),
+                cache(partial(skip_of, observer)),
             )
             return _Outlook(scene, document, _decide(known, document, tests), troubles + missing, gate.warnings, jobs)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence, Set
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from itertools import groupby
 from typing import Any, Protocol
@@ -44,6 +44,10 @@ class Decided(Protocol):
     def predicted(self) -> Sequence[Finding]:
         """Why it will fail."""
 
+    @property
+    def skipped(self) -> Sequence[Finding]:
+        """Why it will skip itself."""
+
 
 Decisions = Mapping[str, Decided]
 
@@ -79,7 +83,7 @@ def plan_lines(
     """
     destructive = [test for test in document["tests"] if test["destructive"]]
     decisions = decisions or {}
-    barred = {name for name, decision in decisions.items() if decision.refused}
+    barred = {name: word for word, found in _outcomes(decisions).items() for name in found if word in _NOT_RUN}
     if seconds is None:
         seconds = {_event(test): test["expected_seconds"] for test in destructive}
     lines = [*_head(document), ""]
@@ -131,7 +135,11 @@ def _head(document: Row) -> Iterator[str]:
 
 
 def _page(
-    document: Row, tests: Sequence[Row], seconds: Mapping[str, float], outages: Mapping[str, str], barred: Set[str]
+    document: Row,
+    tests: Sequence[Row],
+    seconds: Mapping[str, float],
+    outages: Mapping[str, str],
+    barred: Mapping[str, str],
 ) -> Iterator[str]:
     """Yield a line for each event, or for equal ones in a row: from when, what breaks, where, and who goes down."""
     yield "from   what breaks, where, and which guests go down"
@@ -139,8 +147,8 @@ def _page(
     events = {_event(test): test for test in tests}
     for risk, of_risk in groupby(events.values(), key=lambda test: str(test["risk"])):
         yield f"{risk or 'other tests'}: {outages.get(risk, '')}".rstrip()
-        for (breaks, _, applies, refused), group in groupby(
-            of_risk, key=lambda test: (test["breaks"], test["blast"], _event(test) in seconds, test["id"] in barred)
+        for (breaks, _, applies, outcome), group in groupby(
+            of_risk, key=lambda test: (test["breaks"], test["blast"], _event(test) in seconds, barred.get(test["id"]))
         ):
             alike = list(group)
             hours, minutes = divmod(round(begin / 60), 60)
@@ -148,7 +156,7 @@ def _page(
             times = f" ({len(alike)} times)" if len(alike) > 1 else ""
             places = list(dict.fromkeys(map(_where, alike)))
             on = ", ".join(places[:NAMED]) + ", …" * (len(places) > NAMED)
-            idle = "REFUSED, see below" if refused else "not applicable as the site is now"
+            idle = f"{outcome}, see below" if outcome else "not applicable as the site is now"
             harm = _harm(document, alike) if applies else idle
             yield f" {hours:>2}:{minutes:02}  {', '.join(breaks) or UNSAID} on {on}{times}: {harm}"
 
@@ -199,7 +207,7 @@ def _left_out_in_short(document: Row) -> Iterator[str]:
     for row in document.get("unprovable") or ():
         unprovable.setdefault(row["reason"], []).append(row["id"])
     for reason, tests in unprovable.items():
-        yield f"will be NOT PROVEN ({_count(len(tests))}): {reason}"
+        yield f"{_UNPROVEN}: {reason}"
         yield f"  tests: {_names(tests)}"
 
 
@@ -215,14 +223,30 @@ def _refused_in_short(refusals: Refusals) -> Iterator[str]:
 # --- what is known beforehand
 
 
+_REFUSED, _UNPROVEN, _APART = "would be REFUSED", "will be NOT PROVEN", "does not apply"
+_NOT_RUN = (_REFUSED, _UNPROVEN, _APART)
+
+
+def _outcomes(decisions: Decisions) -> dict[str, dict[str, Sequence[Finding]]]:
+    """Return for each outcome that is known beforehand its tests, each with its reasons."""
+    found: dict[str, dict[str, Sequence[Finding]]] = {}
+    for name, decision in decisions.items():
+        apart = all(finding.verdict == "not applicable" for finding in decision.skipped)
+        reasons = {
+            _REFUSED: decision.refused,
+            "may be REFUSED": decision.doubts,
+            "will be REJECTED": decision.predicted,
+            _APART if apart else _UNPROVEN: decision.skipped,
+        }
+        for word, findings in reasons.items():
+            if findings:
+                found.setdefault(word, {})[name] = findings
+    return found
+
+
 def _known(decisions: Decisions, *, details: bool) -> Iterator[str]:
     """Yield each kind of reason against a test once: its findings, their remedies, and the tests."""
-    kinds = {
-        "would be REFUSED": {name: decision.refused for name, decision in decisions.items()},
-        "may be REFUSED": {name: decision.doubts for name, decision in decisions.items()},
-        "will be REJECTED": {name: decision.predicted for name, decision in decisions.items()},
-    }
-    for word, found in kinds.items():
+    for word, found in _outcomes(decisions).items():
         pairs = [(name, finding) for name, findings in found.items() for finding in findings]
         for code in dict.fromkeys(finding.code for _, finding in pairs):
             alike = list(dict.fromkeys(finding for _, finding in pairs if finding.code == code))
@@ -327,5 +351,7 @@ def _conclusion(document: Row, refusals: Refusals, decisions: Decisions, approva
     if known := ", ".join(f"{number} {words}" for words, number in counts.items() if number):
         return f"NOT ALL CLEAR: of {_count(count)}, {known}; the others are granted; nothing was touched"
     why = ", because the site is simulated" if document["simulated"] else ""
-    unprovable = f"; {more} more will not be proven" if (more := len(document.get("unprovable") or ())) else ""
-    return f"GRANTED now: all {count}{why}{unprovable}; nothing was touched"
+    skipping = len(_outcomes(decisions).get(_UNPROVEN, ()))
+    more = skipping + len(document.get("unprovable") or ())
+    rest = f"; {more} more will not be proven" if more else ""
+    return f"GRANTED now: {count - skipping if more else f'all {count}'}{why}{rest}; nothing was touched"

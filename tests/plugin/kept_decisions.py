@@ -9,6 +9,8 @@ from typing import Any
 
 from pytest_pveha.planning.decision import Decision, Knowledge
 
+KINDS = ("refused", "doubts", "predicted", "skipped")
+
 
 def pytest_configure(config: Any) -> None:
     foresee = Knowledge.foresee
@@ -16,7 +18,7 @@ def pytest_configure(config: Any) -> None:
     def keeping(known: Knowledge, tests: Any) -> dict[str, Decision]:
         decisions = foresee(known, tests)
         codes = {
-            test: {kind: [one.code for one in getattr(decision, kind)] for kind in ("refused", "doubts", "predicted")}
+            test: {kind: [one.code for one in getattr(decision, kind)] for kind in KINDS}
             for test, decision in decisions.items()
         }
         Path(os.environ["DECISIONS"]).write_text(json.dumps(codes))

@@ -56,6 +56,8 @@ def assert_as_planned(decisions: Decisions, outcome: Outcome) -> None:
         if decision["refused"]:
             assert refusals, name
             assert events.get(name, name) not in broke, name
+        elif decision["skipped"]:
+            assert tests[name]["verdict"] in ("not proven", "not applicable"), name
         elif decision["predicted"] and not refusals:
             assert tests[name]["verdict"] == "rejected", name
 
@@ -71,13 +73,14 @@ def codes(outcome: Outcome, name: str) -> set[str]:
 
 
 def test_a_stale_lock_refuses_only_the_tests_of_its_node() -> None:
-    words = "-k", "(test_killed and 101) or test_rolling_reboot"
+    words = "-k", "test_killed and 101 or test_bond_member and other or test_rolling_reboot"
     with whole_run.place() as here:
         inventory = here.inventory({"guests": GUESTS}, defects=["lock-left-behind"])
         exit_code, decisions = planned(inventory, here, *words)
         outcome = whole_run.run(inventory, here, *words)
     assert exit_code == 1
-    assert [decision["refused"] for decision in decisions.values()] == [[], ["stale-lock"]]
+    assert [decision["refused"] for decision in decisions.values()] == [[], [], ["stale-lock"]]
+    assert [bool(decision["skipped"]) for decision in decisions.values()] == [False, True, False]
     assert_as_planned(decisions, outcome)
     assert result(outcome, "test_killed[vm:101]")["verdict"] == "accepted"
 

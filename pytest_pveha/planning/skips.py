@@ -1,0 +1,62 @@
+"""Tests that will skip themselves, found by calling beforehand what they call first."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+
+import pytest
+
+from pytest_pveha.errors import SiteError
+from pytest_pveha.judge.endings import SKIPPED
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.scenario.site_ceph import SiteCeph
+from pytest_pveha.scenario.site_guests import SiteGuests
+from pytest_pveha.scenario.site_nodes import SiteNodes
+from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.left_out import NOT_APPLICABLE
+
+Precondition = Callable[[Observer, str], object]
+"""Calls ``pytest.skip`` if a test can't run with that target."""
+
+
+def _bond(observer: Observer, node: str) -> object:
+    return SiteNodes(observer.site, observer.site.nodes).bond_members(observer.site.nodes[node])
+
+
+def _links(observer: Observer, target: str) -> None:
+    del target
+    SiteNodes(observer.site, observer.site.nodes).need_links_apart()
+
+
+def _osds(observer: Observer, node: str) -> object:
+    return SiteCeph(observer).osds_of(observer.site.nodes[node])
+
+
+def _elsewhere(observer: Observer, sid: str) -> object:
+    guests = SiteGuests(observer.site, observer.site.guests)
+    return guests.other_node_for(next(guest for guest in guests if guest.sid == sid))
+
+
+PRECONDITIONS: Mapping[str, Precondition] = {
+    "test_bond_member_loss": _bond,
+    "test_loss_of_a_link_everywhere": _links,
+    "test_loss_of_a_link_of_one_node": _links,
+    "test_killed_osd_comes_back": _osds,
+    "test_lost_osd_is_rebuilt": _osds,
+    "test_migrated_there_and_back": _elsewhere,
+    "test_relocated": _elsewhere,
+}
+"""The name of a test's function → what it calls first."""
+
+
+def skip_of(observer: Observer, test: str, target: str) -> Finding | None:
+    """Return why the test with that name will skip itself on this target; None if it won't, or nobody can tell."""
+    try:
+        if test in PRECONDITIONS:
+            PRECONDITIONS[test](observer, target)
+    except pytest.skip.Exception as skip:
+        verdict, _, why = str(skip).partition(": ")  # as the judge reads it
+        return NOT_APPLICABLE(why=why) if verdict == NOT_APPLICABLE.verdict else SKIPPED(message=why)
+    except SiteError:  # the readiness checks say why
+        return None
+    return None
