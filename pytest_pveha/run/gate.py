@@ -8,10 +8,15 @@ from dataclasses import dataclass
 
 from pytest_pveha.faults.safety.objections.survey import Terms
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.readiness.check import CheckResult
+from pytest_pveha.readiness.check import REGISTERED, CheckResult
+from pytest_pveha.readiness.cluster import NOT_RUNNING, UNMANAGED
 from pytest_pveha.terms.finding import Finding
 
 _GUEST = re.compile(r"(vm|ct):\d+")
+
+_OF_EVERY_TEST = frozenset(code.name for code in (NOT_RUNNING, UNMANAGED, REGISTERED["site"]["answering"].code))
+"""Findings about one guest that refuse all faults: tests wait until HA runs every guest of the inventory and it
+responds, so they would blame their fault for this one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +38,10 @@ class Gate:
         warnings: list[Finding] = []
         for finding in inventory.levels.of(finding for result in answered for finding in result.findings):
             single = finding.subject in inventory.model.nodes or _GUEST.fullmatch(finding.subject)
-            (warnings if not finding.counts else narrow if single else shut).append(finding)
+            if not finding.counts:
+                warnings.append(finding)
+            else:
+                (narrow if single and finding.code not in _OF_EVERY_TEST else shut).append(finding)
         return cls(tuple(shut), tuple(narrow), tuple(warnings))
 
 

@@ -28,6 +28,7 @@ BACKUP = manager.TASK("pve1", task="vzdump")
         (not_there(), 0, 0, 0),
         (wrong(FAILS("vm:101"), FAILS("ct:7"), FAILS("pve2")), 0, 3, 0),
         (wrong(FAILS("local-lvm"), FAILS("pve9")), 2, 0, 0),
+        (wrong(Code("answering", "", "")("vm:101")), 1, 0, 0),
         (wrong(WARNS(""), WARNS("pve1")), 0, 0, 2),
     ],
 )
