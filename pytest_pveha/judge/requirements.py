@@ -62,6 +62,7 @@ REQUIREMENTS: Final = (
             "readiness/test_readiness.py",
             "readiness/test_ceph_readiness.py",
             "readiness/test_bonds.py",
+            "readiness/test_interlock.py",
             "stretched/test_layout.py",
         ),
         by_any=True,

@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.faults.ceph import CephNetworkCut, OsdKilled, OsdLost
 from pytest_pveha.faults.fault import Act, CephLoss, GuestLoss, QuorumLoss, Reach
+from pytest_pveha.faults.isolation import Isolation
 from pytest_pveha.faults.maintenance import Maintenance
 from pytest_pveha.faults.network import Partition, QdeviceLoss
 from pytest_pveha.faults.safety.forecast import NOTHING
@@ -47,7 +48,7 @@ def _node_losses(test: SuiteTest, kinds: set[str], targets: Sequence[str], scene
         asked = frozenset(
             (f"/nodes/{node}", "Sys.PowerMgmt") for node in nodes if kinds <= {*_SHUTDOWNS, Maintenance.kind}
         )
-        cut = QuorumLoss(intended=quorum, splits=Partition.kind in kinds)
+        cut = QuorumLoss(intended=quorum, splits=Partition.kind in kinds or kinds == {Isolation.kind})
         return Reach(frozenset(nodes), quorum=cut, act=Act(privileges=asked))
 
     side = str(test.params.get("minority") or "")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 
@@ -11,8 +10,7 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.readiness.check import REGISTERED, CheckResult
 from pytest_pveha.readiness.cluster import NOT_RUNNING, UNMANAGED
 from pytest_pveha.terms.finding import Finding
-
-_GUEST = re.compile(r"(vm|ct):\d+")
+from pytest_pveha.terms.guest_id import GuestId
 
 _OF_EVERY_TEST = frozenset(code.name for code in (NOT_RUNNING, UNMANAGED, REGISTERED["site"]["answering"].code))
 """Findings about one guest that refuse all faults: tests wait until HA runs every guest of the inventory and it
@@ -37,7 +35,8 @@ class Gate:
         narrow: list[Finding] = []
         warnings: list[Finding] = []
         for finding in inventory.levels.of(finding for result in answered for finding in result.findings):
-            single = finding.subject in inventory.model.nodes or _GUEST.fullmatch(finding.subject)
+            guest = GuestId.of(finding.subject)
+            single = finding.subject in inventory.model.nodes or guest.is_vm or guest.is_container
             if not finding.counts:
                 warnings.append(finding)
             else:

@@ -279,7 +279,7 @@ CASES = (
         "plain",
         "interlock.py",
         cut("pve1"),
-        "whether the site survives this cannot be told, so nothing was broken: node pve2 is unreachable: *",
+        "*we can't tell whether the site would survive the fault: node pve2 is unreachable: *",
         meanwhile=stopped_unit("pveproxy", "pve2"),
     ),
     Case(
@@ -487,7 +487,6 @@ ELSEWHERE = {
     "::test_a_vzdump_file_is_not_restored_live",
     "copies.py: which says nothing about the backup": "tests/unit/observe/test_copies.py"
     "::test_a_restore_that_our_token_may_not_make_says_nothing_of_the_backup",
-    "interlock.py: the interlock refuses to": f"{BROKEN}::test_a_site_that_would_not_survive_is_not_broken",
     "approval.py:approved": f"{ARMING}::test_without_a_second_signature",
     "permission.py:_refuse": f"{ARMING}::test_each_refusal_of_the_consent",
     "permission.py:_refuse_unsaid": f"{ARMING}::test_each_refusal_of_the_consent",

@@ -11,6 +11,7 @@ from pytest_pveha.faults.safety.objections.guests import GuestSurvey, touched
 from pytest_pveha.handles.cluster import NOBODY, Manager, RunningTask
 from pytest_pveha.handles.node import ClockOffset
 from pytest_pveha.handles.units import bare
+from pytest_pveha.terms.guest_id import GuestId
 
 CLOCKS = 1.0
 """Seconds that clocks may differ: the ages of locks and stamps are judged by the nodes' own."""
@@ -142,12 +143,12 @@ def busy(survey: ManagerSurvey, reach: Reach) -> Objections:
     for sid, guest in sorted(survey.guests.items()):
         if guest.lock in IDLE_LOCKS:
             continue
-        kind, _, number = sid.partition(":")
+        number = GuestId.of(sid).number
         # a backup of several guests names none
         if any(task.id == number or (not task.id and task in tasks) for task in survey.tasks):
             yield LOCKED(sid, lock=guest.lock)
         elif {sid, guest.node} & touched(survey, reach) or sid in reach.guests.hung:
-            tool = "qm" if kind == "vm" else "pct"
+            tool = "qm" if GuestId.of(sid).is_vm else "pct"
             yield STALE_LOCK(sid, lock=guest.lock, tool=tool, number=number, node=guest.node)
     yield from (MOVING(sid, state=state) for sid, state in sorted(survey.unsettled.items()) if state != GIVEN_UP)
 
