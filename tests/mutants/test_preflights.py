@@ -450,11 +450,7 @@ DIRECT = (
 
 # --- shown by other tests ---------------------------------------------------------------------------------------------
 
-ARMING, SAFETY, BROKEN = (
-    "tests/plugin/test_plugin_arming.py",
-    "tests/crash/test_safety.py",
-    "tests/mutants/test_refusals.py",
-)
+ARMING, SAFETY = ("tests/plugin/test_plugin_arming.py", "tests/crash/test_safety.py")
 UNIT, DOOR = "tests/unit/faults/test_crash.py", "tests/mutants/test_preflights.py"
 CORD, NESTED = "tests/unit/faults/test_pulled_cords.py", "tests/crash/test_nested.py"
 SWITCH = "tests/unit/faults/test_switches.py"
