@@ -15,7 +15,7 @@ from typing import Any
 
 from pytest_pveha.errors import UsageError
 from pytest_pveha.faults.catalogue import by_kind
-from pytest_pveha.faults.process import ServiceStopped
+from pytest_pveha.faults.process import ServiceRestarted, ServiceStopped
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile, consent_refusals, node_digest
 from pytest_pveha.observe.observer import READ
@@ -203,7 +203,11 @@ def _tests(inventory: InventoryFile, scene: PlanScene, subjects: Sequence[Subjec
             targets = events[subject.event or subject.id] = _targets(inventory, scene, settled, subject, hits)
             if len(targets) == 1:
                 cast.note(subject.of_all_roles, declared.families, targets)
-        if settled in targets and declared is not None and _takes_down(declared):
+        if (
+            settled is not None
+            and declared is not None
+            and ((settled in targets and _unseats(declared)) or _next_masters(inventory, scene, settled, subject))
+        ):
             settled = None
         said = declared or Declared()
         yield {
@@ -232,11 +236,20 @@ def _spares_guests(declared: Declared) -> bool:
     return bool(faults) and all(fault.spares_guests or fault.family in SPARING_FAMILIES for fault in faults)
 
 
-def _takes_down(declared: Declared) -> bool:
-    """Return whether a test with these faults loses a node, and so perhaps the CRM master."""
+def _unseats(declared: Declared) -> bool:
+    """Return whether a test with these faults loses a node or stops a service, so that the CRM master may move."""
+    if {ServiceRestarted.kind, ServiceStopped.kind} & {*declared.breaks}:
+        return True
     known = by_kind()
     faults = [known[kind] for kind in declared.breaks]
     return not faults or any(fault.may_reset or fault.family in ("power", "maintenance") for fault in faults)
+
+
+def _next_masters(inventory: InventoryFile, scene: PlanScene, master: str, subject: Subject) -> tuple[str, ...]:
+    """Return the nodes of which the run makes one CRM master before the test; empty if it needs no other."""
+    if subject.role is None or subject.declared is None or ServiceStopped.kind not in subject.declared.may:
+        return ()
+    return leaders(subject.role, list(inventory.model.nodes), master, scene.busy, _rooms(inventory))
 
 
 def candidates(inventory: InventoryFile, scene: PlanScene, subject: Subject) -> list[str]:
@@ -249,9 +262,7 @@ def _targets(inventory: InventoryFile, scene: PlanScene, master: str | None, sub
     nodes = list(inventory.model.nodes)
     if subject.role is not None and master is not None:
         rooms, found = _rooms(inventory), set[str]()
-        may_move = subject.declared is not None and ServiceStopped.kind in subject.declared.may
-        to = leaders(subject.role, nodes, master, scene.busy, rooms) if may_move else ()
-        for leading in to or (master,):
+        for leading in _next_masters(inventory, scene, master, subject) or (master,):
             found.update(cast_side(subject.role, nodes, leading, scene.busy, rooms, hits) or nodes)
         return [name for name in nodes if name in found]
     if subject.node is not None:
