@@ -14,6 +14,7 @@ from refusing import cut, refused
 from whole_run import ROOT, Outcome, Place
 
 from pytest_pveha.clock import SECOND
+from pytest_pveha.faults.safety.objections.codes import CAUSES
 from pytest_pveha.sim.defects import DEFECTS
 from pytest_pveha.sim.defects.definition import Catch
 from pytest_pveha.terms.verdicts import worst
@@ -31,7 +32,9 @@ CATCHES = {
     if catch.test.startswith("suites/")
 }
 """What suites must catch; tests of this project, which catch the others, plant them themselves."""
-REFUSED = {name: catch for name, (_, catch) in CATCHES.items() if catch.rule}
+REFUSED = {
+    name: catch for name, (_, catch) in CATCHES.items() if catch.finds in CAUSES and "/readiness/" not in catch.test
+}
 """What the interlock refuses to add to: played together, for nothing is broken."""
 REFUSED_RUN = "all that the interlock refuses"
 """The name of that run in the corpus."""
@@ -194,21 +197,19 @@ def assert_left_whole(outcome: Outcome, here: Place, spoilt: str = "") -> None:
 
 def test_every_defect_says_what_it_looks_like() -> None:
     """What a suite must catch has a code to look for, on a site that there is; no site outlives its last defect."""
-    assert all(catch.rule or (catch.finds and not catch.cause) for _, catch in CATCHES.values())
+    assert all(catch.finds for _, catch in CATCHES.values())
     assert {catch.site for _, catch in CATCHES.values()} == SITES.keys()
 
 
 def test_what_the_interlock_refuses_is_named() -> None:
-    """On a site with all of these at once each is named by the rule that is about it, and nothing is broken."""
+    """On a site with all of these at once each is named by its objection, and nothing is broken."""
     with whole_run.place() as here:
         with refusing.campaign(here, defects=list(REFUSED)) as run:
             answers = [refused(run, f"cut-{node}", cut(node), ("power-cut",)) for node in ("pve2", "pve3")]
         journals.keep("defects", REFUSED_RUN, run.folder)
     assert {answer.verdict for answer in answers} == {catch.verdict for catch in REFUSED.values()}
-    for name, catch in REFUSED.items():
-        naming = [answer for answer in answers if re.search(catch.cause, answer.reason)]
-        assert naming, (name, [answer.reason for answer in answers])
-        assert naming[0].said[catch.rule] in naming[0].reason
+    found = {"reason": "", "findings": [finding.to_json() for answer in answers for finding in answer.findings]}
+    assert [name for name, catch in REFUSED.items() if not catch.found_in(found)] == []
 
 
 def test_a_guest_that_cannot_move_alive_is_home_after_a_relocation() -> None:

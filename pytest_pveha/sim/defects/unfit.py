@@ -293,11 +293,8 @@ def own_name_at_loopback(site: Site) -> None:
     "the nightly backup runs late, into the maintenance window",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="not proven",
-    cause=(
-        r"the interlock refuses to break pve\d: (?:.*; )?under way: vm:105 is locked \(backup\), vzdump on pve3; "
-        "wait until that has"
-    ),
-    rule="busy",
+    finds="guest-locked-by-task",
+    naming=("vm:105",),
 )
 def backup_running(site: Site) -> None:
     def begin() -> None:
@@ -371,11 +368,8 @@ def clock_off(site: Site) -> None:
     "somebody typed `pvecm expected` in an emergency",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="not proven",
-    cause=(
-        r"the interlock refuses to break pve\d: (?:.*; )?votes: pve1 expects 2.*, and 3 are configured: somebody "
-        "typed `pvecm expected`"
-    ),
-    rule="override",
+    finds="expected-votes-overridden",
+    naming=("pve1",),
 )
 def expected_votes_lowered(site: Site) -> None:
     def lower() -> None:
@@ -389,11 +383,7 @@ def expected_votes_lowered(site: Site) -> None:
     "the cluster began with two nodes, and the line was forgotten when the third one joined",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="not proven",
-    cause=(
-        r"the interlock refuses to break pve\d: (?:.*; )?votes: corosync.conf still says `two_node`, and there "
-        "are 3 nodes"
-    ),
-    rule="two_halves",
+    finds="two-node-left-on",
 )
 def two_node_left_on(site: Site) -> None:
     site.replace("two_node_configured", lambda configured: True)
@@ -404,8 +394,8 @@ def two_node_left_on(site: Site) -> None:
     "it was down, or its disk was full, while the configuration was changed",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="not proven",
-    cause=r"the interlock refuses to break pve\d: (?:.*; )?corosync.conf: that of pve3 is not the cluster's",
-    rule="config",
+    finds="corosync-conf-differs",
+    naming=("pve3",),
 )
 def corosync_config_differs(site: Site) -> None:
     version = len(site.nodes)
@@ -423,8 +413,8 @@ def corosync_config_differs(site: Site) -> None:
     "the tests run in a VM of the very cluster",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="not proven",
-    cause=r"the interlock refuses to break pve\d: (?:.*; )?this machine is vm:101, a guest of the cluster",
-    rule="controller",
+    finds="run-inside-cluster",
+    naming=("vm:101",),
 )
 def controller_is_a_guest(site: Site) -> None:
     # the simulator runs on the machine that the run is on
@@ -439,8 +429,8 @@ def controller_is_a_guest(site: Site) -> None:
     "their storage was full, or somebody looked into them with a debugger",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[crm-master]",
     verdict="not proven",
-    cause=r"the interlock refuses to break pve\d: (?:.*; )?guests: vm:107 paused on pve3: that cannot be put back",
-    rule="paused",
+    finds="paused-guest-at-risk",
+    naming=("vm:107",),
 )
 def guest_paused(site: Site) -> None:
     def pause() -> None:
