@@ -416,7 +416,7 @@ REFUSED = {
     "guest that HA gave up": Refused(
         "sound",
         cut("pve1"),
-        Wanted("ha-gave-up", "vm:106"),
+        Wanted("guest-in-error-state", "vm:106"),
         meanwhile=given_up,
     ),
 }

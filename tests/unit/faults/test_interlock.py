@@ -298,7 +298,7 @@ def test_with_sides_every_way_it_may_go_is_asked() -> None:
             Wanted("stale-lock", "vm:101", {"tool": "qm", "number": "101"}),
         ),
         (replace(HEALTHY, unsettled={"vm:103": "migrate"}), Wanted("ha-at-work", "vm:103")),
-        (replace(HEALTHY, unsettled={"vm:103": "error"}), Wanted("ha-gave-up", "vm:103")),
+        (replace(HEALTHY, unsettled={"vm:103": "error"}), Wanted("guest-in-error-state", "vm:103")),
         (replace(HEALTHY, clocks={}), Wanted("clock-unknown", "n3")),
         (replace(HEALTHY, clocks={**HEALTHY.clocks, "n2": ClockOffset(5.0, 6.0)}), Wanted("clock-too-vague", "n2")),
         (

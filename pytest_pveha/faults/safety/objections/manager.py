@@ -154,7 +154,7 @@ def busy(survey: ManagerSurvey, reach: Reach) -> Objections:
 
 
 IN_ERROR = objection(
-    "ha-gave-up",
+    "guest-in-error-state",
     "HA has given up {subject} (state error), and would do nothing more for it",
     "Repair the guest, then type `ha-manager set {subject} --state disabled`, and the same with `--state started`",
 )
