@@ -266,6 +266,8 @@ def _gate(facts: Facts, levels: Levels) -> TestVerdict | None:
     if gate.verdict == "accepted":
         return gate
     start = "the site is not ready" if gate.verdict == "rejected" else "nobody can tell whether the site is ready"
+    if facts.faults:  # it refused only the faults that concern some guests or nodes
+        start = "part of the site is not ready" if gate.verdict == "rejected" else "part of the site may not be ready"
     causes = [finding for finding in findings if finding.counts and finding.verdict == gate.verdict]
     return replace(gate, reason=f"{start}: {in_words(causes, len(causes))}")
 
@@ -305,7 +307,7 @@ def _end(facts: Facts, levels: Levels) -> list[TestVerdict]:
 
 
 def _why_not_run(facts: Facts, gate: TestVerdict | None) -> str:
-    if gate is not None and gate.verdict in ("rejected", "inconclusive"):
+    if gate is not None and gate.verdict in ("rejected", "inconclusive") and not facts.faults:
         return f"the gate refused it, because {gate.reason}"
     if facts.close is None:
         return "the run was cut off before it"

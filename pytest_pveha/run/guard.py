@@ -13,7 +13,6 @@ from pytest_pveha.errors import (
 )
 from pytest_pveha.faults.fault import Fault, Reach
 from pytest_pveha.faults.safety.interlock import SiteSurvey, interlock, losses
-from pytest_pveha.faults.safety.objections.manager import BUSY
 from pytest_pveha.faults.safety.objections.survey import Terms
 from pytest_pveha.handles.rack_operator import call
 from pytest_pveha.inventory import InventoryFile
@@ -23,6 +22,7 @@ from pytest_pveha.observe.ha import PASSING, nobody_moves
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.run.gate import Gate, site_terms
 from pytest_pveha.run.permission import Permission
+from pytest_pveha.terms.tasks import task_type
 
 PASSES = 60.0
 """Seconds to wait before a fault for HA services that are moving or starting."""
@@ -35,7 +35,7 @@ def _nobody_works(observer: Observer) -> Answer:
     """Check that no backup, migration or similar task is running."""
     cluster = observer.site.cluster
     tasks = cluster.running_tasks(observer.site.clock.deadline(READ)) if cluster.proxmox else ()
-    work = [f"{task.type} {task.id} on {task.node}" for task in tasks if task.type in BUSY]
+    work = [f"{task.type} {task.id} on {task.node}" for task in tasks if task_type(task.type).busy]
     return no(", ".join(work)) if work else yes("none")
 
 

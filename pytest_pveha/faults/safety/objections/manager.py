@@ -12,18 +12,10 @@ from pytest_pveha.handles.cluster import NOBODY, Manager, RunningTask
 from pytest_pveha.handles.node import ClockOffset
 from pytest_pveha.handles.units import bare
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.tasks import task_type
 
 CLOCKS = 1.0
 """Seconds that clocks may differ: the ages of locks and stamps are judged by the nodes' own."""
-
-BUSY = frozenset(
-    {
-        "vzdump", "qmigrate", "vzmigrate", "migrateall", "qmrestore", "vzrestore", "imgcopy", "move_volume", "resize",
-        "cephdestroyosd", "cephcreateosd", "qmclone", "vzclone", "qmsnapshot", "qmrollback", "qmdelsnapshot",
-        "vzsnapshot", "vzrollback", "vzdelsnapshot", "qmmove", "startall", "stopall", "suspendall",
-    }
-)  # fmt: skip
-"""Types of task that a fault would harm, or that would distort a measurement."""
 
 IDLE_LOCKS = frozenset({"", "suspended"})
 """Locks of guests that no task is working on: a hibernated guest keeps its lock."""
@@ -138,7 +130,7 @@ MOVING = objection("ha-at-work", "HA is still working on {subject} (state {state
 
 def busy(survey: ManagerSurvey, reach: Reach) -> Objections:
     """Work that is under way refuses every fault. A lock without a task endangers only its own guest."""
-    tasks = [task for task in survey.tasks if task.type in BUSY]
+    tasks = [task for task in survey.tasks if task_type(task.type).busy]
     yield from (TASK(task.node, task=f"{task.type} {task.id}".strip()) for task in tasks)
     for sid, guest in sorted(survey.guests.items()):
         if guest.lock in IDLE_LOCKS:
