@@ -34,6 +34,7 @@ from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.life import answers, booted_anew
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.operator import ask_operator
+from pytest_pveha.terms.placement import seen_name
 
 LRM_ROUND = 15.0
 """Seconds within which an active LRM writes its status (a round takes 10 s)."""
@@ -200,10 +201,10 @@ class DaemonKilled(Fault):
         asked = observer.site.clock.now()
         if self.pid in _processes(observer, self.node):
             return no(f"process {self.pid} of {self.unit} still runs on {self.node}")
-        observer.note(f"{self.unit}@{self.node}", "gone", asked, observer.site.clock.now(), "ssh")
+        observer.note(seen_name(self.unit, node=self.node), "gone", asked, observer.site.clock.now(), "ssh")
         return yes(
             f"process {self.pid} of {self.unit} is gone on {self.node}; {_settings(observer, self.node)}",
-            observer.change(f"{self.unit}@{self.node}"),
+            observer.change(seen_name(self.unit, node=self.node)),
         )
 
     def heal(self, observer: Observer) -> None:
@@ -286,10 +287,10 @@ class DaemonsFrozen(Fault):
         going = set(self.pids) - watchdog.stopped(_ours(observer, self.node), _read(observer))
         if going:
             return no(f"not all of {', '.join(self.units)} stand still on {self.node}")
-        observer.note(f"{self._named}@{self.node}", "stopped", asked, observer.site.clock.now(), "ssh")
+        observer.note(seen_name(self._named, node=self.node), "stopped", asked, observer.site.clock.now(), "ssh")
         return yes(
             f"{', '.join(self.units)} stand still on {self.node}; {_settings(observer, self.node)}",
-            observer.change(f"{self._named}@{self.node}"),
+            observer.change(seen_name(self._named, node=self.node)),
         )
 
     def heal(self, observer: Observer) -> None:
@@ -421,7 +422,7 @@ def _processes(observer: Observer, name: str) -> frozenset[int]:
 
 def _note_daemons(observer: Observer, name: str, unit: str, state: str) -> None:
     asked = observer.site.clock.now()
-    observer.note(f"{unit}@{name}", state, asked, observer.site.clock.now(), "ssh")
+    observer.note(seen_name(unit, node=name), state, asked, observer.site.clock.now(), "ssh")
 
 
 def _settings(observer: Observer, name: str) -> str:

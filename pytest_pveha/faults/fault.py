@@ -20,6 +20,7 @@ from pytest_pveha.inventory import FAULT_KINDS
 from pytest_pveha.inventory.people import Consent
 from pytest_pveha.observe.answer import Answer
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.record.kinds import AboutFault
 
 
 @dataclass(frozen=True, slots=True)
@@ -343,13 +344,13 @@ def about(fault: Fault) -> dict[str, Any]:
     of, reach = [hit] if isinstance(hit, str) else list(hit), fault.reach
     restoring = reach.restoring
     nodes = reach.nodes.intersection(of) or reach.nodes  # of others that it may take, only a reset shows that it did
-    return {
-        "proves": fault.proves or fault.kind,
-        **({"means": fault.means} if fault.means else {}),
-        "of": of,
-        "down": sorted(reach.guests.down | (frozenset() if reach.act.undone_by else nodes)),
-        "hung": sorted(reach.guests.hung | (nodes if reach.act.undone_by else frozenset())),
-        "bites_when_seen": fault.bites_when_seen,
-        "ends_feeding": fault.ends_feeding,
-        "restores": None if restoring is None else restoring.sid,
-    }
+    return AboutFault(
+        proves=fault.proves or fault.kind,
+        means=fault.means,
+        of=of,
+        down=sorted(reach.guests.down | (frozenset() if reach.act.undone_by else nodes)),
+        hung=sorted(reach.guests.hung | (nodes if reach.act.undone_by else frozenset())),
+        bites_when_seen=fault.bites_when_seen,
+        ends_feeding=fault.ends_feeding,
+        restores=None if restoring is None else restoring.sid,
+    ).to_json()

@@ -18,6 +18,7 @@ from pytest_pveha.handles.guest_devices import Hardware, hardware
 from pytest_pveha.handles.ha_rules import avoids, unknown
 from pytest_pveha.handles.json_reply import JsonObject, an_object, kind, once, some_rows
 from pytest_pveha.handles.node import Node
+from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.wire.pve_api import PveApi, Reply, api_path
 
 FRESH = 30
@@ -487,7 +488,7 @@ class Cluster:
             if kind == "node" and "maxcpu" in row.values:
                 processors[row.name("node")] = ceil(row.number("maxcpu"))
             elif kind in kinds and "maxcpu" in row.values:
-                processors[f"{kinds[str(kind)]}:{row.count('vmid')}"] = ceil(row.number("maxcpu"))
+                processors[str(GuestId(kinds[str(kind)], str(row.count("vmid"))))] = ceil(row.number("maxcpu"))
         return processors
 
     def processor(self, node: str, deadline: Deadline) -> tuple[int, frozenset[str]]:
@@ -654,7 +655,7 @@ class Cluster:
     def vm_counts(self, node: str, deadline: Deadline) -> dict[str, vm_counts.Counts]:
         """Return what the QEMU of each VM on that node counts."""
         rows = self._rows(api_path("nodes", node, "qemu"), deadline, full="1")
-        return {f"vm:{row.count('vmid')}": vm_counts.counts(row) for row in rows if "uptime" in row.values}
+        return {str(GuestId.vm(row.count("vmid"))): vm_counts.counts(row) for row in rows if "uptime" in row.values}
 
     def hardware(self, sid: str, node: str, deadline: Deadline) -> Hardware:
         """Return the disks, media and devices of a guest whose configuration is on that node."""
@@ -725,7 +726,7 @@ def _errors(row: JsonObject) -> str:
 
 
 def _guest(row: JsonObject) -> GuestRow:
-    sid = f"{'vm' if row.values['type'] == 'qemu' else 'ct'}:{row.count('vmid')}"
+    sid = str(GuestId.from_api(str(row.values["type"]), row.count("vmid")))
     return GuestRow(
         sid,
         row.word("name", ""),
@@ -760,14 +761,14 @@ def _took(task: JsonObject) -> int | None:
 
 
 def _cards_path(sid: str, node: str) -> str:
-    below = ("agent", "network-get-interfaces") if sid.startswith("vm:") else ("interfaces",)
+    below = ("agent", "network-get-interfaces") if GuestId.of(sid).is_vm else ("interfaces",)
     return _guest_path(sid, node, *below)
 
 
 def _guest_path(sid: str, node: str, *below: str) -> str:
     """Return the guest's path in the API. Quoting keeps the node's name, which comes from the site, in its segment."""
-    which, _, number = sid.partition(":")
-    return api_path("nodes", node, "qemu" if which == "vm" else "lxc", number, *below)
+    guest = GuestId.of(sid)
+    return api_path("nodes", node, guest.api_type, guest.number, *below)
 
 
 def _asked(reply: Reply) -> Exchange:

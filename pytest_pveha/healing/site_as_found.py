@@ -41,6 +41,7 @@ from pytest_pveha.observe.state.snapshot import (
     with_settings,
 )
 from pytest_pveha.observe.storages import at_hand
+from pytest_pveha.terms.placement import Placement
 from pytest_pveha.terms.tasks import START_ALL
 
 AGAIN = 60.0
@@ -186,17 +187,17 @@ def _request(
         last, moves = asked.get(sid, (None, 0))
         if last is not None and present - last <= AGAIN * SECOND:
             continue
-        status, node = was.split("@")
-        is_status, is_node = now.guests.get(sid, "absent@").split("@")
-        service = now.services.get(sid, "").partition("@")[0]
-        managed = found.services.get(sid, "ignored@").partition("@")[0] not in UNMANAGED
+        status, node = Placement.of(was)
+        is_status, is_node = Placement.of(now.guests.get(sid, "absent"))
+        service = Placement.of(now.services.get(sid, "")).state
+        managed = Placement.of(found.services.get(sid, "ignored")).state not in UNMANAGED
         at_rest = "stopped" if status == "stopped" else "started"
         if managed and service in ("started", at_rest) and is_node != node:
             move = site.cluster.relocate if moves == ALIVE else site.cluster.migrate
             asked[sid] = present, moves + 1
             repairs.ask(_moving(sid, is_node, node))
             move(sid, node, site.clock.deadline(READ))
-        elif managed and service == "error" and found.services[sid].startswith("started@"):
+        elif managed and service == "error" and Placement.of(found.services[sid]).state == "started":
             asked[sid] = present, moves  # disabled first, then started like any stopped service
             repairs.ask(_disabling(sid))
             request(observer, sid, "disabled")
@@ -213,21 +214,24 @@ def _moving(sid: str, source: str, home: str) -> Repair:
     return Repair(
         f"{sid} was on {source}, so it was moved to {home}",
         f"{sid} could not be moved to {home}",
-        lambda now: now.services.get(sid) in (f"started@{home}", f"stopped@{home}") and _is_at_rest(now, sid),
+        lambda now: (
+            now.services.get(sid) in (str(Placement("started", home)), str(Placement("stopped", home)))
+            and _is_at_rest(now, sid)
+        ),
         sid,
     )
 
 
 def _is_at_rest(now: Snapshot, sid: str) -> bool:
     """Return whether the guest is as HA wants it. HA calls a service started before it tries to start it."""
-    return now.guests.get(sid) == now.services[sid].replace("started@", "running@")
+    return now.guests.get(sid) == str(_process_for(Placement.of(now.services[sid])))
 
 
 def _disabling(sid: str) -> Repair:
     return Repair(
         f"{sid} was in error, so it was disabled",
         f"{sid} could not be disabled",
-        lambda now: not now.services.get(sid, "error@").startswith("error@"),
+        lambda now: Placement.of(now.services.get(sid, "error")).state != "error",
     )
 
 
@@ -235,7 +239,7 @@ def _starting(sid: str, node: str) -> Repair:
     return Repair(
         f"{sid} was stopped on {node}, so it was started",
         f"{sid} could not be started",
-        lambda now: now.guests.get(sid, "").startswith("running@"),
+        lambda now: Placement.of(now.guests.get(sid, "")).state == "running",
         sid,
     )
 
@@ -268,7 +272,7 @@ def _free_lrms(
     That touches no guest: HA freezes the node's services until the new LRM is there (pve-ha-manager 5.2, LRM.pm, work;
     seen with its own simulator, PVE::HA::Sim).
     """
-    if any(row.partition("@")[0] in PASSING for row in now.services.values()):
+    if any(Placement.of(row).state in PASSING for row in now.services.values()):
         return
     clock = observer.site.clock
     for node in (observer.site.nodes[name] for name in now.stuck if name not in found.stuck):
@@ -313,3 +317,8 @@ class _Search:
                 with suppress(SiteError):
                     leftovers.remove(node, item, self._clock.deadline(READ))
         return ours
+
+
+def _process_for(service: Placement) -> Placement:
+    """Return the placement that a guest has if it follows its HA service."""
+    return service._replace(state="running") if service.state == "started" else service

@@ -12,7 +12,7 @@ from pytest_pveha.inventory.values import (
     ClusterName,
     Day,
     FilePath,
-    GuestId,
+    GuestIdText,
     Label,
     Moment,
     NodeDigest,
@@ -58,7 +58,7 @@ class Organisation(Block):
 class NeverTouch(Block):
     """Targets that no fault may reach, whatever is granted."""
 
-    guests: tuple[GuestId, ...] = ()
+    guests: tuple[GuestIdText, ...] = ()
     """Guests that no fault may reach, not even through their node."""
     nodes: tuple[NodeName, ...] = ()
     """Nodes that no fault may reach."""

@@ -22,7 +22,7 @@ from pytest_pveha.inventory.values import (
     AclPath,
     DefectName,
     Duration,
-    GuestId,
+    GuestIdText,
     Interface,
     Label,
     Moment,
@@ -58,7 +58,7 @@ Seconds = Annotated[
 class SimulatedGuest(Block):
     """How the simulator plays one guest. Guests listed here alone exist on the site, and no test is about them."""
 
-    id: GuestId
+    id: GuestIdText
     """The guest's id."""
     name: Label | None = None
     """Its name, if `guests` doesn't have it."""

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Any
 from pydantic import Field
 
 from pytest_pveha.inventory.base import Block
-from pytest_pveha.inventory.values import GuestId, Label, PositiveDuration, Size, StorageId, Word
+from pytest_pveha.inventory.values import GuestIdText, Label, PositiveDuration, Size, StorageId, Word
+from pytest_pveha.terms.guest_id import GuestId
 
 if TYPE_CHECKING:
     from pytest_pveha.inventory.model import Inventory
@@ -30,7 +31,7 @@ class SimulatedBackup(Block):
     """Restore speed per second."""
     space: Size = 500 * 2**30
     """Size of each storage for disks."""
-    guest: GuestId | None = None
+    guest: GuestIdText | None = None
     """The guest of this cluster that is the backup server. Default: a separate machine."""
     token_lacks: tuple[Word, ...] = ()
     """Privileges that the token lacks on the backup server."""
@@ -52,6 +53,6 @@ def backup_spec(inventory: Inventory, play: SimulatedBackup) -> dict[str, Any] |
         "speed_mib": play.speed / 2**20,
         "space_bytes": play.space,
         "token_lacks": list(play.token_lacks),
-        "guest": int(play.guest.partition(":")[2]) if play.guest else 0,
+        "guest": GuestId.of(play.guest).vmid if play.guest else 0,
         "extra_config": dict(play.config),
     }

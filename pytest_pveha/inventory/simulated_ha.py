@@ -8,7 +8,7 @@ from typing import Annotated, Any, Literal
 from pydantic import Field
 
 from pytest_pveha.inventory.base import Block
-from pytest_pveha.inventory.values import GuestId, NodeName, Slug
+from pytest_pveha.inventory.values import GuestIdText, NodeName, Slug
 
 Priority = Annotated[int, Field(ge=0, le=1000)]
 
@@ -18,7 +18,7 @@ class SimulatedRule(Block):
 
     affinity: Literal["node", "positive", "negative"]
     """Guests belong to nodes, together, or apart."""
-    guests: Annotated[tuple[GuestId, ...], Field(min_length=1)]
+    guests: Annotated[tuple[GuestIdText, ...], Field(min_length=1)]
     """The HA guests that the rule is about."""
     nodes: dict[NodeName, Priority] = Field(default_factory=dict)
     """For `node`: the nodes. The highest priority wins."""

@@ -9,7 +9,7 @@ from typing import Annotated, Any, Literal
 from pydantic import Field
 
 from pytest_pveha.inventory.base import Block
-from pytest_pveha.inventory.values import Address, GuestId, NodeName, PositiveDuration, StorageId
+from pytest_pveha.inventory.values import Address, GuestIdText, NodeName, PositiveDuration, StorageId
 
 
 class SimulatedStorage(Block):
@@ -32,7 +32,7 @@ class SimulatedStorage(Block):
 class SimulatedReplication(Block):
     """A replication job of the simulated cluster."""
 
-    guest: GuestId
+    guest: GuestIdText
     """A guest on a storage of type `zfs`."""
     target: NodeName
     """The node that gets the replica."""

@@ -12,7 +12,7 @@ from pytest_pveha.inventory.values import (
     Address,
     FilePath,
     Fingerprint,
-    GuestId,
+    GuestIdText,
     Label,
     NodeName,
     Port,
@@ -114,7 +114,7 @@ class SharedStorage(Block):
 class Replication(Block):
     """ZFS storage replication between nodes."""
 
-    guests: tuple[GuestId, ...] = ()
+    guests: tuple[GuestIdText, ...] = ()
     """Guests that must be replicated. Default: all that have jobs."""
     max_age: PositiveDuration = 1800.0
     """Greatest age of a replica."""

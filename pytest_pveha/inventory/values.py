@@ -189,7 +189,7 @@ DefectName = Annotated[str, *_defect]
 """A planted defect's name, or a Python file, relative to the inventory's folder unless absolute."""
 NodeName = Annotated[str, *_node]
 ClusterName = Annotated[str, *_cluster]
-GuestId = Annotated[str, BeforeValidator(_guest_id), WithJsonSchema({"type": "string", "pattern": f"^({_GUEST})$"})]
+GuestIdText = Annotated[str, BeforeValidator(_guest_id), WithJsonSchema({"type": "string", "pattern": f"^({_GUEST})$"})]
 Version = Annotated[str, *_version]
 TokenId = Annotated[str, *_token]
 NodeDigest = Annotated[str, *_digest]

@@ -13,7 +13,7 @@ from pytest_pveha.inventory.values import (
     Day,
     Duration,
     GuestFolder,
-    GuestId,
+    GuestIdText,
     Label,
     NodeName,
     Port,
@@ -71,7 +71,7 @@ class Probe(Block):
 class Guest(Block):
     """A VM or container under HA that matters."""
 
-    id: GuestId
+    id: GuestIdText
     """The id that `ha-manager status` shows."""
     name: Label | None = None
     """Its name in reports."""

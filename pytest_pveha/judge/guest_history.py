@@ -13,6 +13,8 @@ from pytest_pveha.judge.outages import LASTING, NOTICED, asked_by, outages, read
 from pytest_pveha.judge.records import SECOND, TestFacts
 from pytest_pveha.record.kinds import NEVER, Seen
 from pytest_pveha.terms.changes import OTHERS, Cause, Change, Traces, who_did
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.placement import Placement, node_in, seen_name
 from pytest_pveha.terms.tasks import Task, What
 
 MOVING: Final = ("migrate", "relocate")
@@ -41,33 +43,33 @@ class Interruption:
 
 def starts(test: TestFacts, sid: str) -> list[Span]:
     """Return when a new process of the guest began, on any node."""
-    return [(seen.low, seen.high) for seen in test.told(f"runs/{sid}@") if seen.old == "gone"]
+    return [(seen.low, seen.high) for seen in test.told(seen_name("runs", sid)) if seen.old == "gone"]
 
 
 def ends(test: TestFacts, sid: str) -> list[Seen]:
     """Return the ends of the guest's processes, on any node."""
-    return [seen for seen in test.told(f"runs/{sid}@") if seen.new == "gone"]
+    return [seen for seen in test.told(seen_name("runs", sid)) if seen.new == "gone"]
 
 
 def unseen_ends(test: TestFacts, sid: str) -> list[Seen]:
     """Return the ends that a node's journal tells of, though no process of the guest was seen there at that time."""
     return [
         end
-        for end in test.told(f"ended/{sid}@")
-        for stays in [spells_of(test, f"runs/{sid}@{node_of(end)}", "running", NEVER)]
+        for end in test.told(seen_name("ended", sid))
+        for stays in [spells_of(test, seen_name("runs", sid, node_of(end)), "running", NEVER)]
         if not touches((end.low - SOON, end.high), [stay.possibly for stay in stays])
     ]
 
 
 def node_of(seen: Seen) -> str:
     """Return the node on which a guest's process began or ended."""
-    return seen.what.rpartition("@")[2]
+    return node_in(seen.what)
 
 
 def places(test: TestFacts, sid: str, until: int) -> set[str]:
     """Return the nodes on which the guest may have run before that moment, by its processes and by HA."""
-    by_ha = {seen.new.partition("@")[2] for seen in test.told(f"service/{sid}") if seen.low <= until}
-    return by_ha | {node_of(seen) for seen in test.told(f"runs/{sid}@") if seen.low <= until}
+    by_ha = {Placement.of(seen.new).node for seen in test.told(f"service/{sid}") if seen.low <= until}
+    return by_ha | {node_of(seen) for seen in test.told(seen_name("runs", sid)) if seen.low <= until}
 
 
 def moves(test: TestFacts, sid: str, states: Sequence[str] = MOVING) -> list[Span]:
@@ -78,13 +80,15 @@ def moves(test: TestFacts, sid: str, states: Sequence[str] = MOVING) -> list[Spa
     spans: list[Span] = []
     since: int | None = None
     for seen in changes(test, f"service/{sid}"):
-        (old, home), (new, place) = ((value or "").partition("@")[::2] for value in (seen.old, seen.new))
+        (old, home), (new, place) = Placement.of(seen.old), Placement.of(seen.new)
         if new in states:
             since = seen.low if since is None else since
             continue
         if since is not None or old in states or (old == new == "started" and home != place):
             begin = seen.low if since is None else since
-            there = [run.high for run in test.told(f"runs/{sid}@{place}") if run.old == "gone" and run.low >= begin]
+            there = [
+                run.high for run in test.told(seen_name("runs", sid, place)) if run.old == "gone" and run.low >= begin
+            ]
             spans.append((begin, max([seen.high, *(start for start in there[:1] if start <= seen.high + SOON)])))
         since = None
     return spans if since is None else [*spans, (since, NEVER)]
@@ -97,13 +101,13 @@ def outsiders(test: TestFacts, sid: str) -> Iterator[tuple[str, set[str]]]:
     """
     for move in live_migrations(test, sid):
         changed = [seen for seen in test.told(f"service/{sid}") if touches((seen.low, seen.high), [move])]
-        parties = {state.partition("@")[2] for seen in changed for state in (seen.old, seen.new) if state}
+        parties = {Placement.of(state).node for seen in changed for state in (seen.old, seen.new) if state}
         if (
             len(parties) != 2
             or sum(touches(task, [(move[0] - SOON, move[1])]) for task in tasks(test, sid, What.MOVED)) > 1
         ):
             continue
-        signs = [*(seen for seen in test.told(f"runs/{sid}@") if seen.old == "gone"), *unseen_ends(test, sid)]
+        signs = [*(seen for seen in test.told(seen_name("runs", sid)) if seen.old == "gone"), *unseen_ends(test, sid)]
         for node in sorted({node_of(seen) for seen in signs if touches((seen.low, seen.high), [move])} - parties):
             yield node, parties
 
@@ -111,9 +115,9 @@ def outsiders(test: TestFacts, sid: str) -> Iterator[tuple[str, set[str]]]:
 def departures(test: TestFacts, sid: str) -> int:
     """Return how often HA took the guest off a node on which it had run."""
     steps = [
-        (seen.old.partition("@")[2], seen.new.partition("@")[2]) for seen in test.told(f"service/{sid}") if seen.old
+        (Placement.of(seen.old).node, Placement.of(seen.new).node) for seen in test.told(f"service/{sid}") if seen.old
     ]
-    return sum(old != new and bool(test.told(f"runs/{sid}@{old}")) for old, new in steps)
+    return sum(old != new and bool(test.told(seen_name("runs", sid, old))) for old, new in steps)
 
 
 def causes(test: TestFacts, sid: str, what: What) -> list[tuple[Cause, Task]]:
@@ -157,7 +161,7 @@ def _spans(test: TestFacts, sid: str, some: Sequence[Task]) -> list[Span]:
     """
     spans = []
     for task in some:
-        span, here = (task.begin, task.end), f"runs/{sid}@{task.node}"
+        span, here = (task.begin, task.end), seen_name("runs", sid, task.node)
         stays = spells_of(test, here, "running", NEVER)
         if task.id or not task.node or touches(span, [stay.possibly for stay in stays]):
             again = min((high for _, high in starts(test, sid) if high >= task.begin), default=NEVER)
@@ -174,10 +178,10 @@ def asked_for(test: TestFacts, sid: str) -> list[Span]:
 def live_migrations(test: TestFacts, sid: str) -> list[Span]:
     """Return when HA was surely migrating the VM alive, and not for a colleague."""
     by_people = [*requested_moves(test, sid), *held_up_by_others(test, sid)]
-    states = [((seen.low, seen.high), seen.new.partition("@")[0]) for seen in test.told(f"service/{sid}")]
+    states = [((seen.low, seen.high), Placement.of(seen.new).state) for seen in test.told(f"service/{sid}")]
     return [
         move
-        for move in (moves(test, sid, ASKED_FOR) if sid.startswith("vm:") else ())
+        for move in (moves(test, sid, ASKED_FOR) if GuestId.of(sid).is_vm else ())
         if {state for span, state in states if touches(span, [move])}.intersection(ASKED_FOR) == {"migrate"}
         and not touches(move, by_people)
     ]
@@ -185,7 +189,7 @@ def live_migrations(test: TestFacts, sid: str) -> list[Span]:
 
 def reboots(test: TestFacts, sid: str) -> int:
     """Return how often the guest surely rebooted from inside, and so by its own people's doing."""
-    if sid.startswith("vm:"):
+    if GuestId.of(sid).is_vm:
         return len(test.told(f"reboots/{sid}"))
     if test.tasks is None:
         return 0

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any, Literal
+from typing import Literal
 
 from pytest_pveha.errors import NoProxmox
 from pytest_pveha.terms.finding import Code, Finding, in_words
@@ -33,11 +33,6 @@ class Answer:
             return (code("", self.saw),)
         return (code.unknown(f"the check “{title}” can't tell", "", self.saw),)
 
-    def to_json(self, code: Code, title: str) -> dict[str, Any]:
-        """Return its fields in the journal's line about such a check."""
-        findings = [finding.to_json() for finding in self.found(code, title)]
-        return {"answer": self.verdict, "saw": self.saw, **({"findings": findings} if findings else {})}
-
 
 def yes(saw: str, bounds: tuple[int, int] | None = None) -> Answer:
     """The condition was seen to hold."""
@@ -54,6 +49,12 @@ def wrong(finding: Finding, *more: Finding) -> Answer:
     findings = (finding, *more)
     seen = any(one.verdict == "rejected" for one in findings)
     return Answer("no" if seen else "cant_tell", in_words(findings, len(findings)), findings=findings)
+
+
+def unless(findings: Iterable[Finding], otherwise: Answer) -> Answer:
+    """Return the answer that has these findings, or ``otherwise`` if there are none."""
+    found = list(findings)
+    return wrong(*found) if found else otherwise
 
 
 def never(saw: str) -> Answer:

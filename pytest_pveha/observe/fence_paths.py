@@ -22,6 +22,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.identity import compared, in_band
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.record.kinds import PathLine
 
 AGAIN = 0.25
 """Seconds after which a node tries again if all BMCs that it still has to ask are busy."""
@@ -220,22 +221,19 @@ def _write(observer: Observer, known: _Known, asked: _Asked, begin: Instant) -> 
     answer = _answer(known, asked)
     own, may = _own(observer.site.nodes[asked.target], known, asked), _may(known, asked)
     reply = asked.reply
-    observer.write(
-        "path",
-        {
-            "peer": asked.peer,
-            "bmc": asked.target,
-            "answer": answer.verdict,
-            "saw": answer.saw,
-            "before": (reply.asked_at if reply else begin).mono,
-            "after": (reply.answered_at if reply else begin).mono,
-            "least": reply.least if reply else 0.0,
-            "own": own.verdict,
-            "own_saw": own.saw,
-            "may": may.verdict,
-            "may_saw": may.saw,
-        },
-    )
+    PathLine(
+        peer=asked.peer,
+        bmc=asked.target,
+        answer=answer.verdict,
+        saw=answer.saw,
+        before=(reply.asked_at if reply else begin).mono,
+        after=(reply.answered_at if reply else begin).mono,
+        least=reply.least if reply else 0.0,
+        own=own.verdict,
+        own_saw=own.saw,
+        may=may.verdict,
+        may_saw=may.saw,
+    ).write_to(observer.write)
 
 
 def _answer(known: _Known, asked: _Asked) -> Answer:

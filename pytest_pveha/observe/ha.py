@@ -18,6 +18,8 @@ from pytest_pveha.observe.state.traces import read_tasks
 from pytest_pveha.observe.watchers.witness import WITNESS_TIMEOUT
 from pytest_pveha.terms.changes import Change, Traces, who_did
 from pytest_pveha.terms.expectations import WHOLE_QUORUM
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.placement import Placement
 from pytest_pveha.terms.tasks import TYPES, What, starts_or_moves
 
 REREAD = 30 * SECOND
@@ -237,7 +239,7 @@ class HaRefusals:
                 return ""
             for task, status in (match.groups() for line in lines if (match := _TASK_ENDED.search(line.text))):
                 self._ended[task] = status
-        numbers = (sid.partition(":")[2] for sid in sids)
+        numbers = (GuestId.of(sid).number for sid in sids)
         failed = [self._ended[number] for number in numbers if self._ended.get(number, "OK") != "OK"]
         return f"; its last try there: {', '.join(dict.fromkeys(failed))}" if failed else ""
 
@@ -397,7 +399,7 @@ def _places(observer: Observer, sids: list[str]) -> str:
 
 def _stopped_by_others(observer: Observer, sid: str) -> bool:
     """Return whether HA has stopped the guest for a task of somebody else. Our own requests are no tasks."""
-    if not (observer.last(f"service/{sid}") or "").startswith("stopped@") or sid in observer.requested:
+    if Placement.of(observer.last(f"service/{sid}")).state != "stopped" or sid in observer.requested:
         return False
     stop = Change(What.STOPPED, sid)
     if stop not in observer.explained:

@@ -18,7 +18,9 @@ from pytest_pveha.observe.guest_answers import GuestAnswers
 from pytest_pveha.observe.incident import Incident
 from pytest_pveha.observe.questions import Contact, Questions
 from pytest_pveha.record.journal import Write
+from pytest_pveha.record.kinds import Seen
 from pytest_pveha.terms.changes import Cause, Change
+from pytest_pveha.terms.placement import Placement, seen_name
 
 READ = 10.0
 """Seconds any single reading may take. Around a membership change the API can hang for more than five
@@ -188,7 +190,9 @@ class Observer:
             for name, state in sorted(manager.nodes.items()):
                 self.note(f"node_status/{name}", state, asked.at, asked.answered, "api")
             for sid, service in sorted(manager.services.items()):
-                self.note(f"service/{sid}", f"{service.state}@{service.node}", asked.at, asked.answered, "api")
+                self.note(
+                    f"service/{sid}", str(Placement(service.state, service.node)), asked.at, asked.answered, "api"
+                )
         self.questions.hear()
         view = View(membership, manager, trouble, proxmox)
         within, self._listening = self._listening, True
@@ -216,7 +220,7 @@ class Observer:
         """Read and note the votes as the node's own corosync counts them."""
         asked = self.site.clock.now()
         votes = node.votes(self.site.clock.deadline(READ))
-        self.note(f"quorate@{node.name}", _word(votes.quorate), asked, self.site.clock.now(), "ssh")
+        self.note(seen_name("quorate", node=node.name), _word(votes.quorate), asked, self.site.clock.now(), "ssh")
         return votes
 
     def processes(self, node: Node, patience: float = READ) -> Processes:
@@ -230,7 +234,7 @@ class Observer:
         asked, answered = processes.asked_at, processes.answered_at
         self.note(f"boot_id/{node.name}", processes.boot_id, asked, answered, "ssh")
         for sid in self.site.guests.sids:
-            what = f"process/{sid}@{node.name}"
+            what = seen_name("process", sid, node.name)
             state = "running" if sid in processes.ages else "absent"
             new = self.note(what, state, asked, answered, "ssh")
             if state == "absent":
@@ -245,8 +249,9 @@ class Observer:
         """Write when the process started, by its own age: that is closer than the moments of our looks."""
         if high < 0:  # before this machine booted, where its clock begins
             return
-        data = {"what": f"process_start/{sid}@{node}", "old": None, "new": "started", "low": max(0, low), "high": high}
-        self.write("seen", {**data, "source": "process age"})
+        Seen(seen_name("process_start", sid, node), None, "started", max(0, low), high, "process age").write_to(
+            self.write
+        )
 
     def last(self, what: str) -> str | None:
         """Return the last value noted for that, or None."""
@@ -277,17 +282,10 @@ class Observer:
         if old is not None and old[0] == value:
             return False
         self._began[what] = asked.mono
-        if old is None:
-            self.write(
-                "seen",
-                {"what": what, "old": None, "new": value, "low": asked.mono, "high": answered.mono, "source": source},
-            )
-        else:
-            self._changes[what] = (old[1], answered.mono)
-            self.write(
-                "seen",
-                {"what": what, "old": old[0], "new": value, "low": old[1], "high": answered.mono, "source": source},
-            )
+        was, low = old or (None, asked.mono)
+        if old is not None:
+            self._changes[what] = (low, answered.mono)
+        Seen(what, was, value, low, answered.mono, source).write_to(self.write)
         return True
 
 

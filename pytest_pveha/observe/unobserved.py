@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.record.kinds import ExpectLine
 
 
 def note_unobserved(observer: Observer, what: str, why: str) -> None:
     """Write that this wasn't observed, and why."""
-    line = {"condition": what, "within": 0.0, "low": None, "high": None}
-    observer.write("expect", {**line, "outcome": "not_there", "saw": f"not observed: {why}"})
+    ExpectLine.not_there(what, f"not observed: {why}").write_to(observer.write)

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from pytest_pveha.handles import watchdog
 from pytest_pveha.handles.guest import Nodes
-from pytest_pveha.observe.answer import Answer, not_there, yes
+from pytest_pveha.observe.answer import Answer, not_there, unless, yes
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.upkeep import same_version
-from pytest_pveha.readiness.check import by_subject, check, check_of_nodes, unless
+from pytest_pveha.readiness.check import by_subject, check, check_of_nodes
 from pytest_pveha.readiness.placed import Places, wherever_allowed
 
 

@@ -10,9 +10,9 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.backups import Backup, Backups, unseen
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.handles.pbs import AUDIT, may_restore
-from pytest_pveha.observe.answer import Answer, cant_tell, no, wrong, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, no, unless, wrong, yes
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.readiness.check import Check, by_subject, check, unless
+from pytest_pveha.readiness.check import Check, by_subject, check
 from pytest_pveha.terms.finding import Finding, define
 
 HOUR = 3600.0

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.guest import Nodes
-from pytest_pveha.observe.answer import Answer, yes
+from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.identity import BMC
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.readiness.check import check_of_nodes, unless
+from pytest_pveha.readiness.check import check_of_nodes
 from pytest_pveha.readiness.fence_agents import without_dead_man
 
 

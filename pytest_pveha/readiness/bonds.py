@@ -10,9 +10,9 @@ from __future__ import annotations
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles import bonds, corosync
 from pytest_pveha.handles.guest import Nodes
-from pytest_pveha.observe.answer import Answer, cant_tell, wrong, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, unless, wrong, yes
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.readiness.check import by_subject, check, check_of_nodes, unless
+from pytest_pveha.readiness.check import by_subject, check, check_of_nodes
 from pytest_pveha.terms.finding import define
 
 FENCED = 60.0

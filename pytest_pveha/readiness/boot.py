@@ -13,9 +13,9 @@ from pytest_pveha.handles import boot
 from pytest_pveha.handles.card_names import lost_cards
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node
-from pytest_pveha.observe.answer import Answer, not_there, yes
+from pytest_pveha.observe.answer import Answer, not_there, unless, yes
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.readiness.check import by_subject, check_of_nodes, unless
+from pytest_pveha.readiness.check import by_subject, check_of_nodes
 from pytest_pveha.terms.finding import Finding, define
 
 HARDWARE_CLOCK = 60

@@ -8,8 +8,9 @@ from typing import Any
 
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.site import Site
-from pytest_pveha.observe.answer import Answer, wrong
+from pytest_pveha.observe.answer import Answer
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.record.kinds import GateCheck
 from pytest_pveha.terms.finding import CODES, Code, Finding, Level, literal
 
 Ask = Callable[[Observer], Answer]
@@ -164,12 +165,6 @@ def check_of_nodes(
     return register
 
 
-def unless(findings: Iterable[Finding], otherwise: Answer) -> Answer:
-    """Return the answer that has these findings, or ``otherwise`` if there are none."""
-    found = list(findings)
-    return wrong(*found) if found else otherwise
-
-
 def by_subject(code: Code, troubles: Iterable[tuple[str, str]]) -> list[Finding]:
     """Return one finding for each guest or node in these pairs of a subject and something that is wrong with it."""
     details: dict[str, dict[str, None]] = {}
@@ -188,12 +183,11 @@ class CheckResult:
         """What the check found; nothing if its answer is yes."""
         return self.answer.found(self.check.code, self.check.title)
 
+    @property
+    def row(self) -> GateCheck:
+        """Its row in the journal's gate line."""
+        check, answer = self.check, self.answer
+        return GateCheck(check.name, check.title, answer.verdict, answer.saw, check.advice, check.short, self.findings)
+
     def to_json(self) -> dict[str, Any]:
-        check = self.check
-        return {
-            "id": check.name,
-            "title": check.title,
-            **({"short": check.short} if check.short else {}),
-            "advice": check.advice,
-            **self.answer.to_json(check.code, check.title),
-        }
+        return self.row.to_json()

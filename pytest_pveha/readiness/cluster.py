@@ -12,7 +12,7 @@ from pytest_pveha.handles import corosync
 from pytest_pveha.handles.cluster import FRESH
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.ha_homes import kept_away, strangers
-from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, wrong, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, unless, wrong, yes
 from pytest_pveha.observe.clocks import wrong_clock
 from pytest_pveha.observe.ha import quorum_whole
 from pytest_pveha.observe.observer import READ, Observer
@@ -20,7 +20,7 @@ from pytest_pveha.observe.quorum import links_down
 from pytest_pveha.observe.watchers.sampler import PortTarget, asked_once
 from pytest_pveha.observe.watchers.slow_probes import slow_probes
 from pytest_pveha.observe.watchers.streaks import PLAINLY
-from pytest_pveha.readiness.check import by_subject, check, check_of_nodes, unless
+from pytest_pveha.readiness.check import by_subject, check, check_of_nodes
 from pytest_pveha.terms.finding import define
 
 CLOCK = 1.0

@@ -14,10 +14,10 @@ from pytest_pveha.handles import guest_paths, guest_process, storages
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.guest_devices import Hardware
 from pytest_pveha.handles.guest_paths import HostPath
-from pytest_pveha.observe.answer import Answer, yes
+from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.storages import PATIENT
-from pytest_pveha.readiness.check import by_subject, check_of_nodes, unless
+from pytest_pveha.readiness.check import by_subject, check_of_nodes
 from pytest_pveha.readiness.placed import Places, wherever_allowed
 from pytest_pveha.readiness.unseen import NO_RIGHT
 from pytest_pveha.terms.finding import Finding

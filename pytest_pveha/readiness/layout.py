@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from pytest_pveha.observe.answer import Answer, cant_tell, no, wrong, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, no, unless, wrong, yes
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.readiness.check import check, unless
+from pytest_pveha.readiness.check import check
 from pytest_pveha.readiness.unseen import UNDECLARED
 from pytest_pveha.terms.finding import define
 

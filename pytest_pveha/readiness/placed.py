@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
-from pytest_pveha.observe.answer import Answer
+from pytest_pveha.observe.answer import Answer, unless
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.readiness.check import unless
 from pytest_pveha.terms.finding import define
 
 Places = Mapping[str, frozenset[str]]

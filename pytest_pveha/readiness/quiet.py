@@ -5,10 +5,10 @@ from __future__ import annotations
 from datetime import UTC, datetime
 
 from pytest_pveha.handles.logs import whole_journal
-from pytest_pveha.observe.answer import Answer, not_there, yes
+from pytest_pveha.observe.answer import Answer, not_there, unless, yes
 from pytest_pveha.observe.news import HEADLINES
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.readiness.check import Check, unless
+from pytest_pveha.readiness.check import Check
 from pytest_pveha.terms.finding import define
 
 WEEK = 7 * 86400.0

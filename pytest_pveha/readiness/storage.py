@@ -17,14 +17,15 @@ from pytest_pveha.handles.cluster import Manager
 from pytest_pveha.handles.guest_devices import Drive
 from pytest_pveha.handles.replication import Job, Status
 from pytest_pveha.handles.storages import HOLDS_GUESTS, Defined, Found
-from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, wrong, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, unless, wrong, yes
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.replication import worst_lag
 from pytest_pveha.observe.storages import PATIENT
-from pytest_pveha.readiness.check import by_subject, check, unless
+from pytest_pveha.readiness.check import by_subject, check
 from pytest_pveha.readiness.placed import Places, wherever_allowed
 from pytest_pveha.readiness.unseen import NO_RIGHT
 from pytest_pveha.terms.finding import Finding, define
+from pytest_pveha.terms.guest_id import GuestId
 
 FULL = 0.9
 """Share from which a storage counts as nearly full: thin volumes grow silently, and ZFS needs free space to work."""
@@ -101,7 +102,7 @@ def _disks(observer: Observer, manager: Manager, may: Places) -> Answer:
                 continue
             # running VMs continue, but starting one fails (qemu-server, QemuServer.pm, check_volume_storage_type)
             kind = _content(drive.volume)
-            if guest.sid.startswith("vm:") and storage.content and kind not in storage.content:
+            if GuestId.of(guest.sid).is_vm and storage.content and kind not in storage.content:
                 tied.append((guest.sid, f"{drive.key} is on {storage.name}, whose `content` no longer has {kind}"))
             if storage.replicable and not drive.medium:
                 jobs = site.replication.jobs(deadline(READ)) if jobs is None else jobs
@@ -218,7 +219,7 @@ def _replicas(observer: Observer, failures: int) -> Answer:
         node = site.nodes[service.node]
         now = site.clock.now().utc / SECOND + node.clock_offset(deadline(READ)).offset
         mine = [job for job in site.replication.on(node.name, deadline(READ)).values() if sid.endswith(f":{job.vmid}")]
-        guest = f"/vms/{sid.partition(':')[2]}"
+        guest = f"/vms/{GuestId.of(sid).number}"
         if not mine and "VM.Audit" not in site.cluster.privileges(guest, deadline(READ)):  # its jobs are not listed
             return cant_tell(
                 f"our API token may not see the replication of {sid}; {access.grant([(guest, 'VM.Audit')])}"

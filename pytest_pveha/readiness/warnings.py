@@ -17,10 +17,10 @@ from functools import partial
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.logs import CHANGING, OF_VISITS, OURS, journal_begins, searched_journal
 from pytest_pveha.handles.node import JournalLine, Node
-from pytest_pveha.observe.answer import Answer, cant_tell, not_there, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, not_there, unless, yes
 from pytest_pveha.observe.news import ALWAYS, HEADLINES, NEVER, QUOTED, Headline
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.readiness.check import by_subject, check, unless
+from pytest_pveha.readiness.check import by_subject, check
 from pytest_pveha.readiness.quiet import moment, untested_since
 
 SEARCH_TIMEOUT = 60.0

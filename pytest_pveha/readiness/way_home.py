@@ -11,9 +11,9 @@ from functools import partial
 from pytest_pveha.handles import guest_volumes
 from pytest_pveha.handles.cluster import Manager
 from pytest_pveha.handles.storages import Defined
-from pytest_pveha.observe.answer import Answer, yes
+from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.readiness.check import by_subject, check, unless
+from pytest_pveha.readiness.check import by_subject, check
 from pytest_pveha.readiness.placed import Places, wherever_allowed
 from pytest_pveha.readiness.unseen import NO_RIGHT
 from pytest_pveha.terms.finding import Finding

@@ -91,8 +91,7 @@ def _remedy(finding: Mapping[str, Any]) -> str:
 
 def _gate(verdict: Mapping[str, Any], owner: str, due: str) -> Iterator[Problem]:
     """Yield what the readiness checks before the first fault found."""
-    refused = verdict["gate"]["verdict"] not in ("accepted", "not applicable")
-    impact = "The site is not fit to be tested, so nothing was broken." if refused else _UNKNOWN
+    impact = "The faults that this concerns were refused, so their tests prove nothing."
     for finding in (found for test in verdict["tests"] if test["id"] == GATE for found in test["findings"]):
         if finding["level"] == "warning":
             continue

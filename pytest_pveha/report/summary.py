@@ -223,6 +223,9 @@ def _sentence(verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]], na
         ended = f"; {len(ran)} of {_tests(sum(test['id'] != GATE for test in tests))} had ended by then"
         return f"{whole[:1].upper()}{whole[1:]}{ended if ran else ''}"
     concerned = sum(test["verdict"] == word for test in tests if test["id"] != GATE)
+    if gate == word and not concerned:  # the checks refused only some faults
+        ready = "is not ready" if gate == "rejected" else "may not be ready"
+        return f"The site {ready} for every fault{_why([text for text, _ in _unready(verdict)])}"
     said = {
         "rejected": f"{concerned} of {_tests(len(ran))} failed",
         "inconclusive": f"Nothing failed, but {concerned} of {_tests(len(ran))} can't be judged",

@@ -12,6 +12,7 @@ from pytest_pveha.handles.cluster import BackupJob
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.record.kinds import Note
 from pytest_pveha.terms.tasks import BACKUP
 
 APPEARS = 120.0
@@ -55,7 +56,7 @@ def wait_for_backups(
         try:
             job = due(observer, takes)
         except SiteError as error:
-            observer.write("note", {"text": f"when the cluster's backup jobs begin isn't known: {error}"})
+            Note(f"when the cluster's backup jobs begin isn't known: {error}").write_to(observer.write)
             job = None
         running = _running(observer)
         if job is None and not running:

@@ -11,6 +11,8 @@ from pytest_pveha.history import History
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.operator import ask_operator
 from pytest_pveha.observe.questions import Terminal
+from pytest_pveha.record.journal import of_kind
+from pytest_pveha.record.kinds import FaultInject, FaultPlan
 from pytest_pveha.run.run import Run
 
 STEP = "go-on"
@@ -43,11 +45,9 @@ def is_first_loss(run: Run, last: Set[str | None]) -> bool:
     if not will_ask(run.declared, run.asked.history):
         return False
     names = {fault.__name__ for fault in losses()}
-    types = {line.data["fault"]: line.data["type"] for line in run.journal.lines if line.kind == "fault.plan"}
+    types = {plan.fault: plan.type for _, plan in of_kind(run.journal.lines, FaultPlan)}
     hit = {
-        line.test
-        for line in run.journal.lines
-        if line.kind == "fault.inject" and types.get(line.data["fault"]) in names
+        line.test for line, injected in of_kind(run.journal.lines, FaultInject) if types.get(injected.fault) in names
     }
     return bool(hit) and hit <= last
 

@@ -20,6 +20,7 @@ from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.ha import PASSING, nobody_moves
 from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.record.kinds import Note
 from pytest_pveha.run.gate import Gate, site_terms
 from pytest_pveha.run.permission import Permission
 from pytest_pveha.terms.tasks import task_type
@@ -67,7 +68,7 @@ class Guard:
             wait_until(quiet, PASSES if standing else ENDS, self._observer, every=5.0)
         survey = interlock(self._survey, reach, standing)
         if (text := losses(survey, reach)) is not None:
-            self._observer.write("note", {"text": f"expected losses: {text}"})
+            Note(f"expected losses: {text}").write_to(self._observer.write)
             self._observer.tell("", f"expected losses: {text}")
         return survey
 
@@ -92,7 +93,7 @@ class Guard:
                     environment=about,
                 )
             except SiteError as error:
-                self._observer.write("note", {"text": str(error)})
+                Note(str(error)).write_to(self._observer.write)
                 self._observer.tell("", str(error))
 
     def _survey(self, reach: Reach) -> SiteSurvey:

@@ -23,6 +23,7 @@ from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.run.permission import UNSAID
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.roles import Cast, Hits, cast_side, leaders
+from pytest_pveha.terms.placement import Placement
 
 SCHEMA = 1
 
@@ -140,10 +141,10 @@ def live_scene(site: Site) -> PlanScene:
 def found_scene(inventory: InventoryFile, found: Snapshot) -> PlanScene:
     """Return the scene from a run's first snapshot. Roles stay open: each test binds them when it begins."""
     names = {guest.id: guest.name or "" for guest in inventory.model.guests}
-    placed = {sid: status.partition("@") for sid, status in found.guests.items()}
+    placed = {sid: Placement.of(status) for sid, status in found.guests.items()}
     guests = tuple(
         Resident(sid, names.get(sid, ""), node, ha=sid in found.services)
-        for sid, (status, _, node) in sorted(placed.items())
+        for sid, (status, node) in sorted(placed.items())
         if status == "running"
     )
     return PlanScene(found.cluster, tuple(sorted(found.nodes)), guests, connected=True)

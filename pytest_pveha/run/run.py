@@ -47,6 +47,22 @@ from pytest_pveha.readiness.again import NOT_AS_READY
 from pytest_pveha.readiness.check import CheckResult
 from pytest_pveha.readiness.checks import run_checks
 from pytest_pveha.record.healer import take as take_lease
+from pytest_pveha.record.kinds import (
+    Draw,
+    EarlierRuns,
+    GateLine,
+    HistoryLine,
+    ListedTest,
+    Note,
+    Provable,
+    Readiness,
+    RecordedApproval,
+    RunClose,
+    RunOpen,
+    SnapshotLine,
+    TestClose,
+    TestOpen,
+)
 from pytest_pveha.record.lease import Lease
 from pytest_pveha.record.open_runs import OpenRuns, open_runs
 from pytest_pveha.record.operator_questions import Desk
@@ -67,6 +83,7 @@ from pytest_pveha.scenario.roles import Cast
 from pytest_pveha.scenario.scenario import Scenario
 from pytest_pveha.sim_client.process import Embedded, start_or_attach
 from pytest_pveha.terms.finding import Finding, carrying, in_words
+from pytest_pveha.terms.placement import Placement
 
 ARRIVES = 600.0
 """Seconds to wait before the first destructive test for HA services that are moving or starting."""
@@ -171,32 +188,32 @@ class Run:
         self.guard = Guard(self.declared, self.observer, self._permission)
         self.versions = self._ask_versions()
         journal.open(
-            {
-                "run": self.id,
-                "site": self.declared.name,
-                "simulated": self.declared.simulated,
-                "proxmox": self.site.cluster.proxmox,
-                "cluster": self.found.cluster,
-                "pveha": __version__,
-                "pve": self.versions,
-                "software": software.read(self.observer),
-                "inventory_sha256": self.declared.sha256,
-                "scope": plan.scope,
-                "partial": bool(plan.not_selected),
-                "selected": plan.selected,
-                "not_selected": plan.not_selected,
-                "not_applicable": plan.not_applicable,
-                "waived": plan.waived,
-                "unprovable": plan.unprovable,
-                "not_asked": plan.not_asked,
-                "objectives": as_json(self.declared),
-                "levels": self.declared.levels.to_json(),
-                "approval": approval,
-                "campaign": plan.draw,
-            }
+            RunOpen(
+                run=self.id,
+                site=self.declared.name,
+                simulated=self.declared.simulated,
+                proxmox=self.site.cluster.proxmox,
+                cluster=self.found.cluster,
+                pveha=__version__,
+                pve=self.versions,
+                software=software.read(self.observer),
+                inventory_sha256=self.declared.sha256,
+                scope=plan.scope,
+                partial=bool(plan.not_selected),
+                selected=ListedTest.each(plan.selected),
+                not_selected=ListedTest.each(plan.not_selected),
+                not_applicable=ListedTest.each(plan.not_applicable),
+                waived=ListedTest.each(plan.waived),
+                unprovable=ListedTest.each(plan.unprovable),
+                not_asked=ListedTest.each(plan.not_asked),
+                objectives=as_json(self.declared),
+                levels=self.declared.levels.to_json(),
+                approval=None if approval is None else RecordedApproval.from_json(approval),
+                campaign=None if plan.draw is None else Draw.from_json(plan.draw),
+            )
         )
-        journal.write("history", {"earlier": plan.history.to_json(), "wanted": plan.wanted})
-        journal.write("snapshot", {"as": "found", "site": self.found.to_json()})
+        HistoryLine(EarlierRuns.from_json(plan.history.to_json()), Provable.each(plan.wanted)).write_to(journal.write)
+        SnapshotLine("found", self.found.to_json()).write_to(journal.write)
 
     def _wait_for_new_resources(self) -> None:
         """Wait until HA manages all new resources. Otherwise they would count as changes during the run."""
@@ -254,7 +271,7 @@ class Run:
                 with contextlib.suppress(NotMet, CantTell):  # the checks say why
                     wait_until(nobody_moves(), ARRIVES, self.observer)
                 self._gate = run_checks(self.observer)
-                journal.write("gate", {"checks": [finding.to_json() for finding in self._gate]})
+                GateLine([result.row for result in self._gate]).write_to(journal.write)
             finally:
                 journal.test = test
         return self._gate
@@ -284,7 +301,7 @@ class Run:
             self._refuse_now(takes)
         except PvehaError as error:
             with contextlib.suppress(Unrecorded):  # the run ends for it
-                self.journal.write("note", {"text": f"left to a later run: {error}", "postponed": True})
+                Note(f"left to a later run: {error}", postponed=True).write_to(self.journal.write)
             raise
 
     def _refuse_now(self, takes: float) -> None:
@@ -307,7 +324,7 @@ class Run:
         if first:
             self._look_again()
             places = sorted(self.found.guests.items())
-            running = {sid: place.partition("@")[2] for sid, place in places if place.startswith("running@")}
+            running = {sid: Placement.of(place).node for sid, place in places if Placement.of(place).state == "running"}
             self._as_before = Baseline(self.observer, running, self.declared.levels)
             self._addresses = Addresses(self.observer, running)
         self._permission.refuse_late(takes)  # the gate may have taken minutes
@@ -317,21 +334,19 @@ class Run:
         now = take_with_retries(self.observer)
         if differences(self.found, now) or by_others(self.found, now):
             self._see(with_settings(self.observer, now))
-            self.journal.write("snapshot", {"as": "found", "site": self.found.to_json()})
+            SnapshotLine("found", self.found.to_json()).write_to(self.journal.write)
 
     def begin(self, test: str, title: str, expected: float, roles: dict[str, str] | None = None) -> None:
         """Open the test in the journal. Called again when its roles are known."""
         self.journal.test = test
-        line = {"id": test, "title": title, "roles": roles or {}, "expected_seconds": expected}
-        self.journal.write("test.open", line)
+        TestOpen(test, title, roles or {}, expected).write_to(self.journal.write)
 
     @contextlib.contextmanager
     def happening(self, event: Happening, kind: Event) -> Iterator[None]:
         """Write journal lines under the event's id instead of the test's while the block runs."""
         journal = self.journal
         test, journal.test = journal.test, event.id
-        line = {"id": event.id, "title": kind.title, "roles": {}, "expected_seconds": kind.declared.expected}
-        journal.write("test.open", {**line, "event": True})
+        TestOpen(event.id, kind.title, {}, kind.declared.expected, event=True).write_to(journal.write)
         try:
             yield
         finally:
@@ -378,9 +393,8 @@ class Run:
     def end(self, test: str, outcome: str, error: str | None, reason: str, findings: Sequence[Finding] = ()) -> None:
         """Close the test in the journal, and note whether its error ends the run."""
         if self.journal.test == test:
-            found = {"findings": [finding.to_json() for finding in findings]} if findings else {}
             with contextlib.suppress(Unrecorded):  # the run ends for it
-                self.journal.write("test.close", {"outcome": outcome, "error": error, "reason": reason, **found})
+                TestClose(outcome, error, reason, findings).write_to(self.journal.write)
             self.journal.test = None
         self._permission.declare(Declared())
         if error == "HealFailed":
@@ -393,7 +407,7 @@ class Run:
     def spoilt(self, test: str, error: str, reason: str) -> None:
         """Record that a finished test failed afterwards, as in its teardown. It then isn't accepted."""
         with contextlib.suppress(Unrecorded):
-            self.journal.write_for(test, "test.close", {"outcome": "error", "error": error, "reason": reason})
+            self.journal.write_for(test, TestClose.KIND, TestClose("error", error, reason).to_json())
 
     def verdict_of(self, test: str) -> dict[str, Any] | None:
         """Judge that test by its own lines; None if it has none."""
@@ -432,22 +446,23 @@ class Run:
             ready, news = self._as_before.checks.at_the_end(patient=in_order) if self._as_before else (yes(""), yes(""))
             left = with_settings(self.observer, take_with_retries(self.observer))
             compared = at_the_end.compare(self.observer, self.found, left)
-            rows = {
-                "differences": [*compared.differences, *[ready.saw] * (ready.verdict == "no")],
-                "surroundings": [
+            SnapshotLine(
+                "left",
+                left.to_json(),
+                differences=[*compared.differences, *[ready.saw] * (ready.verdict == "no")],
+                surroundings=[
                     *(f"by somebody else: {row}" for row in compared.by_others),
                     *compared.unexplained,
                     *(self._addresses.changes if self._addresses else ()),
                 ],
-                "by_others": compared.by_others,
-            }
-            judged = {"ready": news.to_json(NOT_AS_READY, "")} if in_order else {}
-            journal.write("snapshot", {"as": "left", "site": left.to_json(), **rows, **judged})
-        times: dict[str, Any] = {"waited": self.observer.waited, "watched": self.observer.watched}
+                ready=Readiness(news.verdict, news.saw, news.found(NOT_AS_READY, "")) if in_order else None,
+                by_others=compared.by_others,
+            ).write_to(journal.write)
+        waited, watched, why = self.observer.waited, self.observer.watched, ""
         try:
-            if exit_reason == "finished" and (why := self._stopped or self._simulator_fails()):
-                exit_reason, times["why"] = "stopped", why
-            journal.write("run.close", {"exit_reason": exit_reason, "not_run": not_run, **times})
+            if exit_reason == "finished" and (why := self._stopped or self._simulator_fails() or ""):
+                exit_reason = "stopped"
+            RunClose(exit_reason, not_run, waited, watched, why).write_to(journal.write)
             journal.close()
             if journal.unrecorded:
                 raise Unrecorded(journal.unrecorded)

@@ -44,10 +44,10 @@ class RunJournal:
         self._lines: list[Line] = []
         self._early: list[tuple[str, dict[str, Any]]] | None = []
 
-    def open(self, data: dict[str, Any]) -> None:
+    def open(self, opening: RunOpen) -> None:
         """Write the line that opens the run, and then what was written before it."""
         early, self._early = self._early or (), None
-        self.write(RunOpen.KIND, data)
+        opening.write_to(self.write)
         for kind, earlier in early:
             self.write(kind, earlier)
 

@@ -7,8 +7,8 @@ from contextlib import suppress
 
 from pytest_pveha.errors import CantTell, NotMet, SiteError
 from pytest_pveha.handles.guest import Guest, Guests
-from pytest_pveha.observe.answer import Answer
-from pytest_pveha.observe.audits import Scene, found_or
+from pytest_pveha.observe.answer import Answer, unless, yes
+from pytest_pveha.observe.audits import Scene
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import same_guest
@@ -17,7 +17,9 @@ from pytest_pveha.observe.unobserved import note_unobserved
 from pytest_pveha.readiness.again import EVERY, RepeatedChecks
 from pytest_pveha.scenario.returned_nodes import SameNodes
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.levels import Levels
+from pytest_pveha.terms.placement import Placement
 
 STARTS = 120.0
 """Seconds that guests get together until their applications and clocks are right."""
@@ -35,7 +37,7 @@ class Baseline:
         self.checks = RepeatedChecks(observer, levels)
         self.nodes = SameNodes(observer)
         named = observer.site.guests
-        others = [sid for sid in running if sid.startswith("vm:") and sid not in named.sids]
+        others = [sid for sid in running if GuestId.of(sid).is_vm and sid not in named.sids]
         self._guests = Guests([*named, *(Guest(sid, "", None, ()) for sid in others)])
         self._marks = same_guest.read_marks(observer, self._guests)
 
@@ -43,8 +45,8 @@ class Baseline:
         """Return the guests that HA was last seen to run on another node than ``before``, with that node."""
         places = {}
         for sid in self._guests.sids:
-            state, _, node = (self._observer.last(f"service/{sid}") or "").partition("@")
-            if state == "started" and before.services.get(sid) != f"started@{node}":
+            state, node = Placement.of(self._observer.last(f"service/{sid}"))
+            if state == "started" and before.services.get(sid) != str(Placement("started", node)):
                 places[sid] = node
         return places
 
@@ -67,7 +69,7 @@ class Baseline:
             running, restarted = scene.running(), scene.restarted()
         except SiteError as error:
             unknown = same_guest.AGENT_OR_PAGE_SILENT.unknown("we can't tell which guests restarted", "", str(error))
-            return found_or([*earlier, unknown], "")
+            return unless([*earlier, unknown], yes(""))
         for guest in self._guests:
             if guest.sid in restarted and (missing := same_guest.unobserved(guest, self._marks[guest.sid])):
                 note_unobserved(self._observer, f"identity of {guest.sid} after its restart", missing)
@@ -83,7 +85,7 @@ class Baseline:
             *(finding for finding in found if finding.subject in restarted),
             *(one.at("warning").noting("it kept running, so its owners may have done that") for one in kept_running),
         ]
-        return found_or(findings, f"{len(running)} guests are the same")
+        return unless(findings, yes(f"{len(running)} guests are the same"))
 
     def _compare(self, places: Mapping[str, str], matters: Callable[[Finding], bool]) -> list[Finding]:
         """Compare these guests, each on its node, with their marks. Wait a while for those that differ."""
@@ -96,7 +98,7 @@ class Baseline:
                 differing[sid] = list(filter(matters, found))
                 if not differing[sid]:
                     del differing[sid]
-            return found_or([finding for found in differing.values() for finding in found], "they are")
+            return unless([finding for found in differing.values() for finding in found], yes("they are"))
 
         if compare(self._observer).verdict != "yes":
             silent = [guests[sid] for sid, found in differing.items() if not any(map(_was_seen, found))]

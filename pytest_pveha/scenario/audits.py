@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from pytest_pveha.observe.answer import Answer
-from pytest_pveha.observe.audits import AUDITS, Scene, found_or, invariant
+from pytest_pveha.observe.answer import Answer, unless, yes
+from pytest_pveha.observe.audits import AUDITS, Scene, invariant
 from pytest_pveha.observe.state.same_guest import AGENT_OR_PAGE_SILENT
 from pytest_pveha.observe.watchers.canary_writes import CANNOT_WRITE
 from pytest_pveha.readiness.again import NOT_AS_READY
@@ -82,7 +82,7 @@ def _as_fast(test: Aftermath) -> Answer:
 @invariant("canaries", "Our test writer is gone from every canary", LEFT_IN_GUEST, always=False)
 def _canaries(test: Aftermath) -> Answer:
     left = test.watch.ledger.clear()
-    return found_or([LEFT_IN_GUEST(sid, why) for sid, why in left.items()], "it is gone")
+    return unless([LEFT_IN_GUEST(sid, why) for sid, why in left.items()], yes("it is gone"))
 
 
 CANARIES_CLEARED: Final = AUDITS["canaries"]

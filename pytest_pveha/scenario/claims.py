@@ -11,6 +11,7 @@ from pytest_pveha.judge.own_measures import origin
 from pytest_pveha.judge.registry import MEASURES, UNWATCHED
 from pytest_pveha.observe.audits import CLUSTER
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.record.kinds import ClaimLine, Note
 from pytest_pveha.scenario.objectives import Default, Objective
 
 
@@ -55,12 +56,13 @@ class Claims:
         if objective is None:
             raise UsageError("a claim needs at_most, at_least or none=True")
         if not measure.applies:
-            self._observer.write("note", {"text": f"{measure.measure} is not claimed: out of the inventory's scope"})
+            Note(f"{measure.measure} is not claimed: out of the inventory's scope").write_to(self._observer.write)
             return
         for part, part_op, value in self._provable(measure, op, objective):
             self._write(part, part_op, value)
 
     def _write(self, measure: Measure, op: str, objective: Objective | float) -> None:
+        defined = origin(measure.measure)
         for guest in measure.guests or (None,):
             value: Objective | float | None = objective
             if isinstance(objective, Objective) and guest:
@@ -69,19 +71,17 @@ class Claims:
                 value = None  # the site has nothing that could be measured
             if isinstance(value, Objective):
                 raise UsageError(f"{measure.measure} is of no guest, so it has no tier's objective; give a number")
-            self._observer.write(
-                "claim",
-                {
-                    "measure": measure.measure,
-                    "subject": guest.sid if guest else measure.subject,
-                    "params": measure.params,
-                    "op": op,
-                    "objective": value,
-                    "unit": measure.unit,
-                    **({"default": True} if isinstance(value, Default) else {}),
-                    **origin(measure.measure),
-                },
-            )
+            ClaimLine(
+                measure=measure.measure,
+                subject=guest.sid if guest else measure.subject,
+                params=measure.params,
+                op=op,
+                objective=value,
+                unit=measure.unit,
+                default=isinstance(value, Default),
+                package=defined.get("package", ""),
+                module=defined.get("module", ""),
+            ).write_to(self._observer.write)
 
     def _provable(
         self, measure: Measure, op: str, objective: Objective | float

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.registry import HasSid
+from pytest_pveha.terms.guest_id import GuestId
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +41,7 @@ class Live(Objective):
 
     def of(self, guest: HasSid) -> float:
         """Return the objective for this guest."""
-        return LIVE if guest.sid.startswith("vm:") else self.by_tier[guest.tier]
+        return LIVE if GuestId.of(guest.sid).is_vm else self.by_tier[guest.tier]
 
 
 class Objectives:

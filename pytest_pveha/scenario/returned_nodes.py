@@ -7,8 +7,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from pytest_pveha.errors import CantTell, NotMet, SiteError
-from pytest_pveha.observe.answer import Answer, cant_tell, yes
-from pytest_pveha.observe.audits import found_or
+from pytest_pveha.observe.answer import Answer, cant_tell, unless, yes
 from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.unobserved import note_unobserved
@@ -91,7 +90,7 @@ class SameNodes:
                 findings.append(SMALLER(name, missing=missing))
         lrms = self._wait(Condition("the LRMs have confirmed their services", _confirmed))
         findings += lrms.found(LRM_IDLE, "Every LRM confirms its guests")
-        return found_or(findings, f"{len(before)} nodes that booted have their memory and CPUs, and the LRMs work")
+        return unless(findings, yes(f"{len(before)} nodes that booted have their memory and CPUs, and the LRMs work"))
 
     def _wait(self, condition: Condition) -> Answer:
         """Return the condition's last answer. One that isn't yes gets some time."""
@@ -132,4 +131,4 @@ def _confirmed(observer: Observer) -> Answer:
     for sid, row in sorted(services.items()):
         if sid in site.guests.sids and row.state == "started" and not row.running:
             waiting.setdefault(row.node, []).append(sid)
-    return found_or([LRM_IDLE(node, guests=sids) for node, sids in waiting.items()], "they have")
+    return unless([LRM_IDLE(node, guests=sids) for node, sids in waiting.items()], yes("they have"))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import TypeVar
 
 import pytest
 
@@ -40,6 +40,7 @@ from pytest_pveha.observe.watchers.ceph_witness import CephWitness
 from pytest_pveha.observe.watchers.guest_ends import note_guest_ends
 from pytest_pveha.observe.watchers.witness import Witness
 from pytest_pveha.readiness.check import Check
+from pytest_pveha.record.kinds import AuditLine, ExpectLine, Note, Played
 from pytest_pveha.scenario.as_before import Baseline
 from pytest_pveha.scenario.audits import CANARIES_CLEARED, Aftermath
 from pytest_pveha.scenario.claims import Claims
@@ -187,22 +188,20 @@ class Scenario:
             CantTell: nothing usable was seen. An event goes on instead.
         """
         seconds = parse_duration(within)
-        line: dict[str, Any] = {"condition": condition.name, "code": condition.code.name, "within": seconds}
-        line |= {"low": None, "high": None}
-        if topic:
-            line["topic"] = topic
+        line = ExpectLine(condition.name, seconds, topic=topic or "", code=condition.code.name)
         try:
             met = wait_until(condition, seconds, self._observer)
         except NotThere as error:
-            self._observer.write("expect", {**line, "outcome": "not_there", "saw": error.last_seen})
+            replace(line, outcome="not_there", saw=error.last_seen).write_to(self._observer.write)
         except (NotMet, CantTell) as error:
             outcome = "not_met" if isinstance(error, NotMet) else "cant_tell"
-            findings = [finding.to_json() for finding in carried_by(error)]
-            self._observer.write("expect", {**line, "outcome": outcome, "saw": error.last_seen, "findings": findings})
+            replace(line, outcome=outcome, saw=error.last_seen, findings=carried_by(error)).write_to(
+                self._observer.write
+            )
             if not self._keep_going:
                 raise
         else:
-            self._observer.write("expect", {**line, "outcome": "met", "saw": met.saw, "low": met.low, "high": met.high})
+            replace(line, outcome="met", saw=met.saw, low=met.low, high=met.high).write_to(self._observer.write)
 
     def expect_news(self, *headlines: str, on: Iterable[Node] = (), about: Iterable[Node] = ()) -> None:
         """Lines of these kinds in the journals are no harm. What a fault causes is known without this.
@@ -226,7 +225,7 @@ class Scenario:
             raise SiteError(f"who the CRM master is cannot be told, so no order can be chosen: {view.trouble}")
         master = view.manager.master
         order = sorted(nodes, key=lambda node: node.name == master)
-        self._observer.write("note", {"text": f"in turn: {', '.join(node.name for node in order)}"})
+        Note(f"in turn: {', '.join(node.name for node in order)}").write_to(self._observer.write)
         self.one_by_one(order, step)
 
     def one_by_one(self, things: Iterable[Thing], step: Callable[[Thing], None]) -> None:
@@ -303,8 +302,7 @@ class Scenario:
         """
         answer = ask(check.ask, self._observer)
         if answer.verdict == "not_there":
-            line = {"condition": check.title, "within": 0.0, "low": None, "high": None}
-            self._observer.write("expect", {**line, "outcome": "not_there", "saw": answer.saw})
+            ExpectLine.not_there(check.title, answer.saw).write_to(self._observer.write)
             return
         self._write_audit(check, answer)
         self.claim(violations([check]), none=True)
@@ -354,7 +352,9 @@ class Scenario:
         self._watch.time_enough_answers()
 
     def _write_audit(self, asked: Audit | Check, answer: Answer) -> None:
-        self._observer.write("audit", {"audit": asked.name, **answer.to_json(asked.code, asked.title)})
+        AuditLine(asked.name, answer.verdict, answer.saw, answer.found(asked.code, asked.title)).write_to(
+            self._observer.write
+        )
 
     def _scene(self) -> Aftermath:
         injection = self._injection
@@ -381,7 +381,7 @@ class Scenario:
         """
         if self._keep_going:  # what the site does later belongs to its restoration
             self._watch.mark()
-            self._observer.write("played", {})
+            Played().write_to(self._observer.write)
         try:
             self._held.close()
         finally:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from pytest_pveha.errors import SiteError
-from pytest_pveha.observe.answer import Answer, yes
-from pytest_pveha.observe.audits import Scene, found_or
+from pytest_pveha.observe.answer import Answer, unless, yes
+from pytest_pveha.observe.audits import Scene
 from pytest_pveha.observe.unobserved import note_unobserved
 from pytest_pveha.observe.watchers.cluster_tasks import work_under_way
 from pytest_pveha.scenario.objectives import Default
@@ -66,7 +66,7 @@ def as_fast(scene: Scene, watch: Watch, objective: float) -> Answer:
         ]
     if isinstance(objective, Default):
         findings = [finding.at("warning") for finding in findings]
-    return found_or(findings, f"{len(timed)} guests that moved or started anew were timed, and none is slower")
+    return unless(findings, yes(f"{len(timed)} guests that moved or started anew were timed, and none is slower"))
 
 
 def _unsure(sid: str, node: str, why: str) -> Finding:

@@ -30,9 +30,12 @@ from pytest_pveha.observe.watchers.sampler_process import sampler
 from pytest_pveha.observe.watchers.slow_probes import SlowProbes, slow_probes
 from pytest_pveha.observe.watchers.vm_counters import vm_counters
 from pytest_pveha.observe.watchers.witness import Witness
+from pytest_pveha.record.kinds import SceneCanary, SceneGuest, SceneLine
 from pytest_pveha.scenario.answer_times import AnswerTimes
 from pytest_pveha.scenario.objectives import Default, Objectives
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.placement import Placement
 
 BEFORE_FAULT = 5.0
 """Least seconds of fast probing before a test's first fault. The slowest probe is asked twice in that time."""
@@ -72,7 +75,7 @@ class Watch:
         self._slow_probes = SlowProbes(observer)
         self._witnesses: list[Witness | CephWitness | MonWitness] = []
         self._before, self._objectives = before, objectives
-        running = {sid for sid in site.guests.sids if before.guests.get(sid, "").startswith("running@")}
+        running = {sid for sid in site.guests.sids if Placement.of(before.guests.get(sid, "")).state == "running"}
         self._watchers = Watchers(observer, running, addresses, self._probe_slowly)
         self._for_rules = False
         self._tasks = ClusterTasks(observer)
@@ -121,26 +124,25 @@ class Watch:
         stall = {guest.sid: objectives.write_stall.of(guest) for guest in site.guests if site.has_ceph}
         canaries = [guest for guest in site.guests if guest.canary]
         rpo = {guest.sid: objectives.rpo.of(guest) for guest in self._replicated(canaries)}
-        scene = {
-            "nodes": list(site.nodes.names),
-            "guests": {
-                sid: {"was": was, "ha": sid in self._before.services, "rto": rto.get(sid), "stall": stall.get(sid)}
+        SceneLine(
+            nodes=list(site.nodes.names),
+            guests={
+                sid: SceneGuest(was, sid in self._before.services, rto.get(sid), stall.get(sid))
                 for sid, was in sorted(self._before.guests.items())
             },
-            "canaries": {
-                guest.sid: {
-                    "stall": objectives.write_stall.of(guest),
-                    "rpo": rpo.get(guest.sid, 0.0),
-                    "ceph": site.has_ceph and self._may_lie_on_ceph(guest),
-                }
+            canaries={
+                guest.sid: SceneCanary(
+                    stall=objectives.write_stall.of(guest),
+                    rpo=rpo.get(guest.sid, 0.0),
+                    ceph=site.has_ceph and self._may_lie_on_ceph(guest),
+                )
                 for guest in canaries
             },
-            "slowdown": objectives.slowdown,
-            "slowdown_is_default": isinstance(objectives.slowdown, Default),
-            "settle": objectives.settle,
-            "audits": [audit.name for audit in CLUSTER if site.cluster.proxmox or not audit.of_proxmox],
-        }
-        self._observer.write("scene", scene)
+            slowdown=objectives.slowdown,
+            slowdown_is_default=isinstance(objectives.slowdown, Default),
+            settle=objectives.settle,
+            audits=[audit.name for audit in CLUSTER if site.cluster.proxmox or not audit.of_proxmox],
+        ).write_to(self._observer.write)
         self._probe_slowly(*site.guests)
         self._slow_probes.watch(probe for guest in site.guests for probe in slow_probes(self._observer, guest))
         self.ledger.start(guest for guest in canaries if guest.sid in self._watchers.running)
@@ -160,11 +162,11 @@ class Watch:
         if guests:
             with suppress(SiteError):
                 numbers = {str(job.vmid) for job in site.replication.jobs(site.clock.deadline(READ)).values()}
-        return [guest for guest in guests if guest.sid in site.replicated or guest.sid.partition(":")[2] in numbers]
+        return [guest for guest in guests if guest.sid in site.replicated or GuestId.of(guest.sid).number in numbers]
 
     def _may_lie_on_ceph(self, guest: Guest) -> bool:
         """Return False only if every disk of the guest is known to lie on another kind of storage."""
-        site, node = self._observer.site, self._before.guests.get(guest.sid, "").partition("@")[2]
+        site, node = self._observer.site, Placement.of(self._before.guests.get(guest.sid, "")).node
         if not node or not site.cluster.proxmox:
             return True
         try:

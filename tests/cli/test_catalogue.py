@@ -47,7 +47,9 @@ def test_every_test_is_listed_with_its_risk(capsys: pytest.CaptureFixture[str]) 
     assert re.search(r"power loss of one node +\d+ min", said(capsys, "list"))
 
 
-@pytest.mark.parametrize(("code", "level"), [("relapses", "warning"), ("[recovery_time]", "warning")])
+@pytest.mark.parametrize(
+    ("code", "level"), [("late_returns", "warning"), ("runbook", "fail"), ("[recovery_time]", "warning")]
+)
 def test_the_lines_of_explain_change_a_level(capsys: pytest.CaptureFixture[str], code: str, level: str) -> None:
     inventory = with_lines(said(capsys, "explain", code).rpartition("\n\n")[2])
     check_levels(inventory)
@@ -60,7 +62,9 @@ def test_the_lines_of_explain_waive_a_test(capsys: pytest.CaptureFixture[str], n
     assert waives(waiver, "suites/guests/test_each_guest.py::test_killed[vm:101]")
 
 
-@pytest.mark.parametrize(("code", "told"), [("relapse", "the closest is relapses"), ("site-dirty", "can't change")])
+@pytest.mark.parametrize(
+    ("code", "told"), [("late_return", "the closest is late_returns"), ("site-dirty", "can't change")]
+)
 def test_a_level_that_cannot_be_changed_is_refused_with_its_line(code: str, told: str) -> None:
     with pytest.raises(InventoryError, match=rf"sim-3node.yml:\d+: levels.{code}: .*{told}"):
         check_levels(with_lines(f"levels:\n  {code}: {{level: warning, reason: why}}"))

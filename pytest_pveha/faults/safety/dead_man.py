@@ -74,10 +74,6 @@ class Fired:
         """Whether it certainly acted after that moment."""
         return self.low is not None and self.low > moment
 
-    def to_json(self, fault: str) -> dict[str, Any]:
-        """Return the data of its line in the journal."""
-        return {"fault": fault, "nodes": [self.node], "low": self.low, "high": self.high}
-
 
 class _LacksProgram(SiteError):
     """The node doesn't have the optional program that its dead-man would run."""

@@ -37,6 +37,7 @@ from pytest_pveha.record.kinds import (
     FaultHeal,
     FaultHealed,
     FaultInject,
+    FaultPlan,
     Note,
 )
 
@@ -128,7 +129,7 @@ class Session:
         self.touched = True
         self._register.opened()
         outer = observer.incident.begin()
-        observer.write("fault.plan", plan)
+        observer.write(FaultPlan.KIND, plan)
         body: BaseException | None = None
         armed: Armed | None = None
         fired: list[Fired] = []

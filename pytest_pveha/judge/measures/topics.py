@@ -29,7 +29,14 @@ def judge_unmet(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Mea
     return replace(counted(len(unmet), len(unmet) + len(untold)), findings=tuple(findings))
 
 
-@Definition(judge_unmet, "count", title="unmet expectations", without_proxmox=True)
+@Definition(
+    judge_unmet,
+    "count",
+    above="{value} of the expectations about {subject} were not met",
+    remedy="Read each of them in the test's details",
+    title="unmet expectations",
+    without_proxmox=True,
+)
 def unmet(topic: str) -> Measure:
     """How many of the event's expectations about this topic were not met."""
     return Measure(subject=topic)

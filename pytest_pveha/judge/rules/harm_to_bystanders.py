@@ -18,6 +18,7 @@ from pytest_pveha.judge.rules.rule import NoSubject, rule
 from pytest_pveha.judge.rules.unsteady_vms import unsteady
 from pytest_pveha.record.kinds import NEVER
 from pytest_pveha.terms.finding import Finding, define
+from pytest_pveha.terms.guest_id import GuestId
 
 BRIEF: Final = 15 * SECOND
 """A guest that is down for less than this in all (ns) may have restarted a service, or have been busy."""
@@ -96,7 +97,7 @@ def _slowdown(test: TestFacts, found: Finding) -> Finding:
 def _restarted(test: TestFacts, sid: str) -> Finding | None:
     wanted = history.asked_for(test, sid)
     ends = [seen for seen in history.ends(test, sid) if not touches((seen.low, seen.high), wanted)]
-    own = history.reboots(test, sid) if sid.startswith("ct:") else 0
+    own = history.reboots(test, sid) if GuestId.of(sid).is_container else 0
     return RESTARTED(sid, node=history.node_of(ends[-1])) if len(ends) > own else None
 
 

@@ -14,6 +14,7 @@ from pytest_pveha.judge.outages import timing_probes
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.rules.rule import Breach, NoSubject, rule
 from pytest_pveha.record.kinds import NEVER
+from pytest_pveha.terms.placement import Placement
 
 STOPPED: Final = ("request_stop", "stopped")
 """States in which somebody asked HA to stop a service."""
@@ -43,7 +44,7 @@ def late_recoveries(test: TestFacts) -> Iterator[Breach]:
     later = max([test.claimed_at or NEVER, *(fault.healed_at or 0 for fault in test.faults)])
     for sid, rto in sorted(limits.items()):
         stopped = [
-            (seen.low, seen.high) for seen in test.told(f"service/{sid}") if seen.new.partition("@")[0] in STOPPED
+            (seen.low, seen.high) for seen in test.told(f"service/{sid}") if Placement.of(seen.new).state in STOPPED
         ]
         away = [outage for probe in timing_probes(test, sid) for outage in silences(test, probe)]
         away = [outage for outage in away if outage.end[1] > begin]

@@ -16,6 +16,8 @@ from pytest_pveha.judge.measures.writes import judge_double_runs
 from pytest_pveha.judge.records import PROCESSES, SECOND, TestFacts
 from pytest_pveha.judge.rules.rule import Breach, rule
 from pytest_pveha.terms.finding import define
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.placement import seen_name
 from pytest_pveha.terms.tasks import What
 
 UNREAD: Final = 120 * SECOND
@@ -83,7 +85,7 @@ def _lives_at_once(test: TestFacts, sid: str) -> int:
         twice = judge_double_runs(test, sid, {})
     except Inconclusive:
         return 0  # nobody read its writes; where it went is known from the processes
-    moved = sid.startswith("ct:") and history.moves(test, sid)
+    moved = GuestId.of(sid).is_container and history.moves(test, sid)
     if not twice.low and twice.high and not moved:
         raise Inconclusive(f"two lives of {sid} may have written at the same time")
     return int(twice.low)
@@ -120,7 +122,7 @@ def _read_until(test: TestFacts, node: str, begin: int) -> int:
 
 def _surely_there(test: TestFacts, sid: str, node: str, begin: int, end: int) -> list[Span]:
     """Return from when to when the guest's process was surely on that node since the fault."""
-    spells = spells_of(test, f"runs/{sid}@{node}", "running", end)
+    spells = spells_of(test, seen_name("runs", sid, node), "running", end)
     spans = [(max(begin, spell.begin[1]), spell.end[0]) for spell in spells]
     return [span for span in spans if span[0] < span[1]]
 

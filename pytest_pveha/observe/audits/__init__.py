@@ -6,16 +6,16 @@ An audit is a function with the decorator ``invariant`` in any file here. Those 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass
 from importlib import import_module
 from pkgutil import iter_modules
 from typing import Any, TypeVar
 
-from pytest_pveha.observe.answer import Answer, wrong, yes
+from pytest_pveha.observe.answer import Answer
 from pytest_pveha.observe.audits.scene import Scene as Scene
 from pytest_pveha.observe.condition import ask
-from pytest_pveha.terms.finding import CODES, Code, Finding, literal
+from pytest_pveha.terms.finding import CODES, Code, literal
 
 S = TypeVar("S", bound=Scene)
 
@@ -74,11 +74,6 @@ def invariant(
         return function
 
     return register
-
-
-def found_or(findings: Sequence[Finding], good: str) -> Answer:
-    """Return the answer with these findings; yes if there are none."""
-    return wrong(*findings) if findings else yes(good)
 
 
 def _after_every_test() -> tuple[Audit, ...]:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from pytest_pveha.observe.answer import Answer
-from pytest_pveha.observe.audits import found_or, invariant
+from pytest_pveha.observe.answer import Answer, unless, yes
+from pytest_pveha.observe.audits import invariant
 from pytest_pveha.observe.audits.scene import Scene
 from pytest_pveha.observe.observer import READ
 from pytest_pveha.terms.finding import define
@@ -63,7 +63,7 @@ def _once(scene: Scene) -> Answer:
             wrong.append(NOWHERE(sid))
         if sid in where and sid not in waiting and state in ("stopped", "disabled"):
             wrong.append(NOT_STOPPED(sid, node=where[sid][0], wanted=state))
-    return found_or([*wrong, *map(REMOVED, gone)], "each guest's process runs exactly once, where it should")
+    return unless([*wrong, *map(REMOVED, gone)], yes("each guest's process runs exactly once, where it should"))
 
 
 @invariant("services", "Every HA service is as asked for, none in error", STUCK, rank=4, of_proxmox=True)
@@ -85,7 +85,7 @@ def _services(scene: Scene) -> Answer:
             wrong.append(STUCK(sid, state=row.state))
         elif row.state != asked.get(sid, row.state):
             wrong.append(OTHER_STATE(sid, state=row.state, wanted=asked[sid]))
-    return found_or(wrong, "every service is in its configured state, none in error")
+    return unless(wrong, yes("every service is in its configured state, none in error"))
 
 
 def _wanted(scene: Scene) -> dict[str, str]:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from pytest_pveha.errors import SiteError
-from pytest_pveha.observe.answer import Answer
-from pytest_pveha.observe.audits import found_or, invariant
+from pytest_pveha.observe.answer import Answer, unless, yes
+from pytest_pveha.observe.audits import invariant
 from pytest_pveha.observe.audits.scene import Scene
 from pytest_pveha.observe.news import HEADLINES, UNREAD, Expected, scan
 from pytest_pveha.terms.finding import define
@@ -30,7 +30,7 @@ def _news(scene: Scene) -> Answer:
         gaps = [GAP(node) for node in _gaps(scene)]
     except SiteError as error:
         gaps = [UNREAD.unknown("we can't tell whether the nodes' journals are complete", "", str(error))]
-    return found_or([*answer.findings, *gaps], answer.saw)
+    return unless([*answer.findings, *gaps], yes(answer.saw))
 
 
 def _gaps(scene: Scene) -> list[str]:

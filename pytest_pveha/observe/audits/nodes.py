@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from pytest_pveha.observe.answer import Answer
-from pytest_pveha.observe.audits import found_or, invariant
+from pytest_pveha.observe.answer import Answer, unless, yes
+from pytest_pveha.observe.audits import invariant
 from pytest_pveha.observe.audits.scene import Scene
 from pytest_pveha.observe.ha import quorum_whole
 from pytest_pveha.terms.finding import define
@@ -35,4 +35,4 @@ def _boot_ids(scene: Scene) -> Answer:
         now = scene.processes(node).boot_id
         if node.name not in scene.victims and scene.before.boot_ids.get(node.name) not in (None, now):
             reset.append(RESET(node.name))
-    return found_or(reset, "no other node was reset")
+    return unless(reset, yes("no other node was reset"))

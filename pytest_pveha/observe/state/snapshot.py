@@ -106,8 +106,8 @@ def outline(observer: Observer) -> Snapshot:
         cluster=view.membership.cluster,
         quorate=view.membership.quorate,
         nodes=nodes,
-        services={sid: f"{row.state}@{row.node}" for sid, row in sorted(manager.services.items())},
-        guests={sid: f"{row.status}@{row.node}" for sid, row in sorted(guests.items())},
+        services={sid: str(Placement(row.state, row.node)) for sid, row in sorted(manager.services.items())},
+        guests={sid: str(Placement(row.status, row.node)) for sid, row in sorted(guests.items())},
         boot_ids={},
         guarded={name: _guarded(manager, name) for name in nodes},
         clocks={name: clock for name in stale if (clock := wrong_clock(observer, manager, name))},
@@ -145,11 +145,11 @@ def with_settings(observer: Observer, seen: Snapshot) -> Snapshot:
 
 
 def _as_it_is(observer: Observer, sid: str, shown: str, seen: Snapshot) -> str:
-    status, node = shown.split("@")
-    if status == "running" or seen.services.get(sid) != f"started@{node}":
+    status, node = Placement.of(shown)
+    if status == "running" or seen.services.get(sid) != str(Placement("started", node)):
         return shown
     now = observer.site.cluster.guest_status(sid, node, observer.site.clock.deadline(READ))
-    return f"{now}@{node}" if now == "running" else shown
+    return str(Placement(now, node)) if now == "running" else shown
 
 
 def _guarded(manager: Manager, node: str) -> bool:
@@ -219,7 +219,7 @@ def differences(found: Snapshot, now: Snapshot, requested: Collection[str] = ())
         for key in sorted({*before, *after}):
             if before.get(key) != after.get(key) and key not in theirs:
                 rows.append(f"{what} {key}: {before.get(key, 'absent')} → {after.get(key, 'absent')}")
-    busy = {row.partition("@")[2] for row in now.services.values() if not row.startswith("stopped@")}
+    busy = {Placement.of(row).node for row in now.services.values() if Placement.of(row).state != "stopped"}
     for node, was in sorted(found.guarded.items()):
         if was and node in busy and now.nodes.get(node) == "online" and not now.guarded.get(node):
             row = now.clocks.get(node) or f"the LRM of {node}: active → not active, or without its watchdog-mux"

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
-from typing import Any, Final
+from dataclasses import dataclass, replace
+from typing import Final
 
 from pytest_pveha.clock import SECOND, Deadline, Task
 from pytest_pveha.errors import CantTell, NotMet, ProtocolError, SiteError
@@ -19,6 +19,7 @@ from pytest_pveha.observe.answer import Answer, cant_tell, no, together, wrong, 
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.watchers.durable_writes import DurableWrites
+from pytest_pveha.record.kinds import LedgerAnswer, LedgerSilent, LedgerStart
 from pytest_pveha.terms.finding import define
 
 CALM: Final = 60
@@ -242,7 +243,8 @@ class Reader:
             self._look(finally_=finally_)
         except SiteError as error:
             if not self._silent or finally_:
-                self._write("silent", asked.mono, self._clock.now().mono, saw=str(error))
+                silent = LedgerSilent(self._guest.sid, "silent", asked.mono, self._clock.now().mono, str(error))
+                silent.write_to(self._observer.write)
             self._silent = True
             self._node = ""
         else:
@@ -261,23 +263,23 @@ class Reader:
             self._add(state, text)
         if (restarted or state.word != "writing") and not finally_:
             started = canary.start(self._deadline())
-            self._write_about("start", started, saw=started.word)
+            self._write_about("start", started, LedgerStart(saw=started.word))
         self._incarnation, self._stalled = state.incarnation, self._writes.stalled(state)
 
     def _add(self, state: WriterStatus, text: str) -> None:
         for summary in self._writes.add(text, state):
-            self._write_about("read", state, **summary)
+            self._write_about("read", state, summary)
             if not self._pace.broken:
-                self.usual.update(dict(summary["took"]))
+                self.usual.update(dict(summary.took))
 
     def _check(self, canary: Canary) -> None:
         """Look for all durable writes. If any is gone, go on with those that are left."""
         state = canary.digest(self._deadline(), self._writes.size)
         if state.word == self._writes.digest:
-            self._write_about("check", state, **self._writes.left_in(self._writes))
+            self._write_about("check", state, self._writes.left_in(self._writes))
             return
         there = DurableWrites.of(self._read_all(canary))
-        self._write_about("check", state, **self._writes.left_in(there))
+        self._write_about("check", state, self._writes.left_in(there))
         self._writes = there
 
     def write_again(self, node: str) -> Answer:
@@ -308,7 +310,7 @@ class Reader:
     def took(self, node: str, offset: int) -> Counter[int]:
         """Return how long the writes from that byte on took, like ``usual``."""
         state, text = self._on(node).tail(self._deadline(), offset)
-        return sum((Counter(dict(summary["took"])) for summary in DurableWrites().add(text, state)), Counter[int]())
+        return sum((Counter(dict(summary.took)) for summary in DurableWrites().add(text, state)), Counter[int]())
 
     def compare(self, copy: str, node: str) -> None:
         """See ``CanaryWrites.look_into``."""
@@ -317,7 +319,7 @@ class Reader:
         there = DurableWrites.of(self._read_all(canary))
         if not there:
             raise ProtocolError(f"{copy}: there is no ledger of {self._guest.sid} in it")
-        self._write_about("copy", state, copy=copy, **self._writes.left_in(there))
+        self._write_about("copy", state, replace(self._writes.left_in(there), copy=copy))
 
     def clear(self) -> str:
         """Remove our program and its files. Return why that failed; empty if it did not."""
@@ -359,14 +361,16 @@ class Reader:
     def _deadline(self) -> Deadline:
         return self._clock.deadline(CANARY_TIMEOUT)
 
-    def _write_about(self, event: str, state: WriterStatus, **data: Any) -> None:
-        more = {"incarnation": state.incarnation, "uptime": state.uptime, **data}
-        self._write(event, state.asked_at.mono, state.answered_at.mono, **more)
-
-    def _write(self, event: str, asked: int, answered: int, **data: Any) -> None:
-        self._observer.write(
-            "ledger", {"guest": self._guest.sid, "event": event, "asked": asked, "answered": answered, **data}
-        )
+    def _write_about(self, event: str, state: WriterStatus, answer: LedgerAnswer) -> None:
+        replace(
+            answer,
+            guest=self._guest.sid,
+            event=event,
+            asked=state.asked_at.mono,
+            answered=state.answered_at.mono,
+            incarnation=state.incarnation,
+            uptime=state.uptime,
+        ).write_to(self._observer.write)
 
 
 def _fresh(state: WriterStatus, text: str) -> bool:

@@ -12,6 +12,7 @@ from pytest_pveha.handles.cluster import RecentTask
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.observer import READ, Observer, View
 from pytest_pveha.observe.state.traces import as_task, read_power_offs
+from pytest_pveha.record.kinds import TaskRecord, TasksLine
 from pytest_pveha.terms.changes import SHUTS_DOWN, SLACK
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.tasks import Task, What, starts_or_moves, task_type
@@ -59,14 +60,14 @@ class ClusterTasks:
             offs = [off for node, sids in ended for off in read_power_offs(site, node, sids, self._since, tasks)]
             shift = now.mono - now.utc
             rows = [
-                [task.type, task.id, task.node, task.begin - earlier + shift, task.end + SLACK + shift]
+                TaskRecord(task.type, task.id, task.node, task.begin - earlier + shift, task.end + SLACK + shift)
                 for some, earlier in ((tasks, SLACK), (offs, SHUTS_DOWN))
                 for task in some
             ]
             took = sorted(
-                [told.type, told.id, told.took] for told, task in seen if told.took is not None and not task.refused
+                (told.type, told.id, told.took) for told, task in seen if told.took is not None and not task.refused
             )
-            self._observer.write("tasks", {"tasks": rows, "took": took, "failed": self._failed()})
+            TasksLine(rows, took, self._failed()).write_to(self._observer.write)
 
     def _failed(self) -> list[str]:
         """Describe the first failed tasks, one per error. Ignore consoles, which often end with an error."""

@@ -9,10 +9,11 @@ from __future__ import annotations
 import hashlib
 from collections import Counter
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Final
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.handles.canary import CENTI, Write, WriterStatus, parse
+from pytest_pveha.record.kinds import LedgerCheck, LedgerRead
 
 LONG: Final = SECOND
 """Nanoseconds from which on a gap between two acknowledged writes is written by itself."""
@@ -43,7 +44,7 @@ class DurableWrites:
         """The SHA-256 of the durable part."""
         return self._digest.hexdigest()
 
-    def add(self, text: str, state: WriterStatus) -> list[dict[str, Any]]:
+    def add(self, text: str, state: WriterStatus) -> list[LedgerRead]:
         """Add what is durable of the text that follows in the ledger.
 
         Returns:
@@ -72,24 +73,24 @@ class DurableWrites:
         last = self._last_ack.get(state.incarnation)
         return state.word == "writing" and last is not None and state.uptime - last > SECOND
 
-    def left_in(self, other: DurableWrites) -> dict[str, Any]:
+    def left_in(self, other: DurableWrites) -> LedgerCheck:
         """Say how many of these writes the other state of the ledger still has."""
         there = other._acknowledged
         lost = sorted(number for number, write in self._acknowledged.items() if there.get(number, ("",))[0] != write[0])
         gone = set(lost)
         kept = max((number for number in self._acknowledged if number not in gone), default=0)
         _, kept_of, kept_ack = self._acknowledged.get(kept, ("", None, None))
-        return {
-            "of": self._incarnation,
-            "durable": len(self._acknowledged),
-            "last": self._last,
-            "last_ack": self._last_ack.get(self._incarnation),
-            "lost": len(lost),
-            "first_lost": lost[0] if lost else None,
-            "kept": kept,
-            "kept_of": kept_of,
-            "kept_ack": kept_ack,
-        }
+        return LedgerCheck(
+            of=self._incarnation,
+            durable=len(self._acknowledged),
+            last=self._last,
+            last_ack=self._last_ack.get(self._incarnation),
+            lost=len(lost),
+            first_lost=lost[0] if lost else None,
+            kept=kept,
+            kept_of=kept_of,
+            kept_ack=kept_ack,
+        )
 
     def _add(self, text: str, writes: Sequence[Write]) -> None:
         pairs = _with_acknowledgements(writes)
@@ -104,7 +105,7 @@ class DurableWrites:
                 self._last_ack[write.incarnation] = acknowledged
                 self._last, self._incarnation = write.number, write.incarnation
 
-    def _summary(self, incarnation: str, pairs: Sequence[tuple[Write, int | None]], *, mine: bool) -> dict[str, Any]:
+    def _summary(self, incarnation: str, pairs: Sequence[tuple[Write, int | None]], *, mine: bool) -> LedgerRead:
         """Summarise these writes of one incarnation.
 
         Args:
@@ -121,42 +122,42 @@ class DurableWrites:
             if last is not None:
                 gaps[(moment - last) // CENTI] += 1
                 if moment - last >= LONG:
-                    long.append([last, moment])
+                    long.append((last, moment))
             last = moment
-        return {
-            "of": incarnation,
-            "mine": mine,
-            "first": pairs[0][0].number,
-            "last": pairs[-1][0].number,
-            "acknowledged": len(acknowledgements),
-            "failed": failed,
-            "broken": sum(not write.linked for write, _ in pairs),
-            "head": pairs[-1][0].hash,
-            "begun": pairs[0][0].begun,
-            "first_ack": acknowledgements[0][1] if acknowledgements else None,
-            "last_ack": last,
-            "gaps": _counts(gaps),
-            "took": _counts(took),
-            "long": long,
-        }
+        return LedgerRead(
+            of=incarnation,
+            mine=mine,
+            first=pairs[0][0].number,
+            last=pairs[-1][0].number,
+            acknowledged=len(acknowledgements),
+            failed=failed,
+            broken=sum(not write.linked for write, _ in pairs),
+            head=pairs[-1][0].hash,
+            begun=pairs[0][0].begun,
+            first_ack=acknowledgements[0][1] if acknowledgements else None,
+            last_ack=last,
+            gaps=sorted(gaps.items()),
+            took=sorted(took.items()),
+            long=long,
+        )
 
-    def _nothing_new(self, state: WriterStatus) -> dict[str, Any]:
-        return {
-            "of": state.incarnation,
-            "mine": True,
-            "first": None,
-            "last": None,
-            "acknowledged": 0,
-            "failed": 0,
-            "broken": 0,
-            "head": self._head,
-            "begun": None,
-            "first_ack": None,
-            "last_ack": self._last_ack.get(state.incarnation),
-            "gaps": [],
-            "took": [],
-            "long": [],
-        }
+    def _nothing_new(self, state: WriterStatus) -> LedgerRead:
+        return LedgerRead(
+            of=state.incarnation,
+            mine=True,
+            first=None,
+            last=None,
+            acknowledged=0,
+            failed=0,
+            broken=0,
+            head=self._head,
+            begun=None,
+            first_ack=None,
+            last_ack=self._last_ack.get(state.incarnation),
+            gaps=[],
+            took=[],
+            long=[],
+        )
 
 
 def _with_acknowledgements(writes: Sequence[Write]) -> list[tuple[Write, int | None]]:
@@ -168,8 +169,3 @@ def _with_acknowledgements(writes: Sequence[Write]) -> list[tuple[Write, int | N
         (write.incarnation, write.number): write.before for write in writes[1:]
     }
     return [(write, synced.get((write.incarnation, write.number + 1))) for write in writes[:-1]]
-
-
-def _counts(values: Counter[int]) -> list[list[int]]:
-    """Return each number of hundredths of a second, in order, and how often it occurred."""
-    return [[value, values[value]] for value in sorted(values)]

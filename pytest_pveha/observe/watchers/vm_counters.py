@@ -17,7 +17,9 @@ from pytest_pveha.handles.vm_counts import Counts
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.observe.unobserved import note_unobserved
 from pytest_pveha.observe.watchers.registry import Watchers, watcher
+from pytest_pveha.record.kinds import Seen
 from pytest_pveha.terms.finding import Finding, define
+from pytest_pveha.terms.guest_id import GuestId
 
 EVERY = 30
 """Seconds between two readings. Each makes a node ask all its QEMUs, as pvestatd does every ten seconds."""
@@ -82,7 +84,7 @@ class VmCounters:
         self._task.join()
         self._counted.clear()
         self._read()
-        if unknown := sorted({sid for sid in self._watched if sid.startswith("vm:")} - self._counted):
+        if unknown := sorted({sid for sid in self._watched if GuestId.of(sid).is_vm} - self._counted):
             why = f"QEMU didn't report them for {', '.join(unknown)}"
             note_unobserved(self._observer, "no disk request of a VM fails", why)
 
@@ -125,8 +127,7 @@ class VmCounters:
         qemu.read_at, qemu.age, qemu.halted = now, counts.age, counts.state
 
     def _write(self, what: str, new: str, low: int, high: int, source: str) -> None:
-        line = {"what": what, "old": None, "new": new, "low": low, "high": high, "source": source}
-        self._observer.write("seen", line)
+        Seen(what, None, new, low, high, source).write_to(self._observer.write)
 
 
 @watcher

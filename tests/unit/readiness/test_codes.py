@@ -6,8 +6,8 @@ from collections import Counter
 from types import SimpleNamespace
 from typing import Any, cast
 
-from pytest_pveha.observe.answer import Answer, yes
-from pytest_pveha.readiness.check import PARTS, by_subject, unless
+from pytest_pveha.observe.answer import Answer, unless, yes
+from pytest_pveha.readiness.check import PARTS, by_subject
 from pytest_pveha.readiness.checks import checks_about
 from pytest_pveha.readiness.placed import Places, wherever_allowed
 from pytest_pveha.terms.finding import Code

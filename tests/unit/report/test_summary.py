@@ -118,9 +118,12 @@ def test_questions_that_failed_come_first_and_others_runs_questions_are_grey() -
     assert [row.verdict for row in summary(verdict).questions] == ["rejected", "not proven"]
 
 
-def test_every_measure_has_a_remedy() -> None:
-    """Only ``unmet`` has none, because it stands for any expectation."""
-    assert [name for name, definition in MEASURES.items() if not definition.remedy] == ["unmet"]
+def test_a_gate_that_refused_only_some_faults_is_the_cause() -> None:
+    """The other tests ran and were accepted."""
+    verdict, _, _ = samples.run()
+    verdict |= {"verdict": "rejected", "gate": {"verdict": "rejected", "checks": []}}
+    verdict["tests"][0] |= samples.ended(samples.found("ct:7 has a local mount"))
+    assert summary(verdict).sentence == "The site is not ready for every fault: ct:7 has a local mount."
 
 
 def test_tests_that_fail_for_one_reason_share_a_cause() -> None:

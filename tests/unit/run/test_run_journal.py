@@ -9,6 +9,7 @@ import pytest
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import Unrecorded
 from pytest_pveha.record.journal import Journal, read
+from pytest_pveha.record.kinds import RunOpen
 from pytest_pveha.run.run_journal import RunJournal
 
 
@@ -26,7 +27,7 @@ def test_the_first_look_is_written_after_the_line_that_opens_the_run(journal: Ru
     """Until then nothing is in the file."""
     journal.write("note", {"text": "the first look"})
     assert journal.lines == []
-    journal.open({"run": "0a1b2c3d"})
+    journal.open(RunOpen("0a1b2c3d"))
     journal.test = "test_a"
     journal.write("note", {"text": "in a test"})
     journal.write_for("test_b", "note", {"text": "about another one"})
@@ -37,7 +38,7 @@ def test_after_a_line_that_could_not_be_written_there_is_none(
     journal: RunJournal, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The first one raises, later ones are dropped; but no fault may be planned or armed without a record."""
-    journal.open({"run": "0a1b2c3d"})
+    journal.open(RunOpen("0a1b2c3d"))
     with monkeypatch.context() as full:
 
         def refuse(self: Journal, kind: str, data: object, test: str | None = None) -> None:

@@ -14,6 +14,7 @@ from pytest_pveha.handles.access import HOW
 from pytest_pveha.handles.cluster import GuestRow
 from pytest_pveha.handles.node import PROCESSES
 from pytest_pveha.terms.finding import Finding, literal
+from pytest_pveha.terms.guest_id import GuestId
 
 
 class GuestSurvey(Survey):
@@ -63,7 +64,7 @@ class GuestSurvey(Survey):
         it.
         """
         falling = self.reach.nodes.union(*self.reach.sides)
-        numbers = {int(sid.partition(":")[2]): sid for sid, guest in self.guests.items() if guest.node in falling}
+        numbers = {GuestId.of(sid).vmid: sid for sid, guest in self.guests.items() if guest.node in falling}
         if not numbers or not self.proxmox:
             return {}
         replicated = numbers.keys() & {job.vmid for job in self.site.replication.jobs(self.deadline()).values()}

@@ -18,6 +18,7 @@ from pytest_pveha.handles.cluster import GuestRow
 from pytest_pveha.handles.node import ADDRESSES, VOTES, WAY
 from pytest_pveha.observe.identity import own_marks
 from pytest_pveha.terms.finding import literal
+from pytest_pveha.terms.guest_id import GuestId
 
 WHAT_FOR = {
     "Sys.Audit": "to see the cluster",
@@ -171,7 +172,7 @@ def privileges(survey: OwnSurvey, reach: Reach) -> Objections:
 
 def needs(guests: Mapping[str, GuestRow], reach: Reach) -> frozenset[tuple[str, str]]:
     """Return the (path, privilege) pairs that our API token needs to watch, to inject the fault, and to heal."""
-    falling = {f"/vms/{guest.sid.partition(':')[2]}" for guest in hit(guests, reach)}
+    falling = {f"/vms/{GuestId.of(guest.sid).number}" for guest in hit(guests, reach)}
     always = {("/", "Sys.Audit"), ("/vms", "VM.Audit"), ("/", "Sys.Console")}
     return reach.act.privileges | always | {(path, "VM.PowerMgmt") for path in falling}
 
