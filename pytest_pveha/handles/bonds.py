@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -113,8 +114,13 @@ def bond_names(node: str, text: str) -> list[str]:
         raise ProtocolError(f"node {node}: `ip -j -d link show` names no links: {text.strip()[:80]!r}") from error
     if not names:
         raise ProtocolError(f"node {node}: `ip -j -d link show` names no link, not even its own")
-    bonded = sorted(name for name, kind in names.items() if kind == "bond")
-    if not bonded and (foreign := [name for name, kind in names.items() if kind == OPEN_VSWITCH]):
+    return bonds_among(node, names)
+
+
+def bonds_among(node: str, kinds: Mapping[str, object]) -> list[str]:
+    """Return the bonds among a node's links, which are given with their kinds."""
+    bonded = sorted(name for name, kind in kinds.items() if kind == "bond")
+    if not bonded and (foreign := [name for name, kind in kinds.items() if kind == OPEN_VSWITCH]):
         raise ProtocolError(
             f"node {node}: its network is Open vSwitch's ({foreign[0]}), whose bonds can't be read; look at "
             f"`ovs-appctl bond/show` there"

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from http import HTTPStatus
 from math import ceil
+from operator import itemgetter
 from typing import ClassVar
 
 from pytest_pveha.clock import SECOND, Deadline, Instant
@@ -155,6 +156,8 @@ class GuestRow:
     lock: str = ""
     """The operation that locks it: ``backup``, ``migrate``, ``clone`` …; empty if none does."""
     template: bool = False
+    used: int = field(default=0, compare=False)
+    """The bytes of its memory that are in use; 0 if that isn't reported."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -226,6 +229,11 @@ class Rules:
         while partly := [sids for sids in bundles if sids & untold.keys() and sids - untold.keys()]:
             untold = dict.fromkeys(partly[0], untold[min(partly[0] & untold.keys())]) | untold
         return {sid: f"where HA places {sid} can't be told: {why}" for sid, why in sorted(untold.items())}
+
+    def recovered(self) -> frozenset[str]:
+        """Return the services that HA starts on another node when theirs is lost."""
+        states = {sid: resource.get("state", "started") for sid, resource in self.resources.items()}
+        return frozenset(sid for sid, state in states.items() if state in ("started", "enabled"))
 
     def candidates(self) -> dict[str, frozenset[str]]:
         """Return the only nodes that a service may run on, for services with a strict rule or a restricted group."""
@@ -450,6 +458,13 @@ class Cluster:
             if options.values.get(name) is not None
         }
 
+    def ha_options(self, deadline: Deadline) -> dict[str, str]:
+        """Return the parts of the datacenter option ``ha``, with the default of ``shutdown_policy`` if it isn't set."""
+        parts = self.options(deadline, "ha").get("ha", {})
+        if not isinstance(parts, dict):
+            raise ProtocolError(f"GET /cluster/options: ha is {parts[:60]!r}, expected an object")
+        return {"shutdown_policy": "conditional", **parts}
+
     def max_workers(self, deadline: Deadline) -> int:
         """Return how many guests an LRM starts or migrates at a time (datacenter.cfg(5): default 4).
 
@@ -473,6 +488,11 @@ class Cluster:
             ),
             f"GET {path}",
         )
+
+    def memory_reserve(self, node: str, deadline: Deadline) -> tuple[int, int]:
+        """Return the bytes of that node's swap, and the bytes that KSM saves there by merging equal pages."""
+        status = self._object(api_path("nodes", node, "status"), deadline)
+        return status.part("swap", needed=True).count("total"), status.part("ksm", needed=True).count("shared")
 
     def processors(self, deadline: Deadline) -> dict[str, int]:
         """Return the processor count of every node by name, and of every guest by service id.
@@ -557,6 +577,15 @@ class Cluster:
         token, coefficient = body.count("token", 3000), body.count("token_coefficient", 650)
         consensus = body.count("consensus", 0) / 1000 or None
         return Totem((token + max(0, nodes - 2) * coefficient) / 1000, consensus)
+
+    def preferred_link(self, deadline: Deadline) -> int:
+        """Return the place in ``ring_addresses`` of the link that corosync uses while all are up.
+
+        That is the first link of the highest ``knet_link_priority`` (corosync.conf(5), link_mode passive).
+        """
+        links = sorted(self._object("/cluster/config/totem", deadline).part("interface").parts(), key=itemgetter(0))
+        priorities = [link.count("knet_link_priority", 1) for _, link in links]
+        return priorities.index(max(priorities)) if priorities else 0
 
     def armed(self, deadline: Deadline) -> bool | None:
         """Return whether HA may fence; None if the answer is missing where it is expected.
@@ -662,6 +691,11 @@ class Cluster:
         config = self._object(_guest_path(sid, node, "config"), deadline)
         return hardware(config.texts(without=("lxc", "pending")), config.pairs("lxc"))
 
+    def pending(self, sid: str, node: str, deadline: Deadline) -> tuple[str, ...]:
+        """Return the settings of a guest that its next start changes or deletes (pve-guest-common, GuestHelpers.pm)."""
+        rows = self._rows(_guest_path(sid, node, "pending"), deadline)
+        return tuple(sorted(row.word("key") for row in rows if "pending" in row.values or row.count("delete", 0)))
+
     def privileges(self, path: str, deadline: Deadline) -> dict[str, bool]:
         """Return our token's privileges on that path, each with whether it also holds on the paths below."""
         return access.privileges(self._api, path, deadline)
@@ -736,6 +770,7 @@ def _guest(row: JsonObject) -> GuestRow:
         row.count("maxmem", 0),
         row.word("lock", ""),
         row.truth("template", False),
+        round(row.number("mem", 0)),
     )
 
 

@@ -76,6 +76,12 @@ class Hardware:
     """Files, folders and devices of the node that any other setting names."""
     inherited: frozenset[str] = frozenset()
     """The features that it gets from the node's CPU, if that has them."""
+    balloon: int = 0
+    """The bytes down to which the node may shrink the VM when memory is short; 0 if it may not."""
+    huge_pages: str = ""
+    """The size of the VM's huge pages in MiB, or ``any``; empty if it uses none."""
+    mtus: frozenset[tuple[str, int]] = frozenset()
+    """Bridge and MTU of each NIC whose MTU Proxmox VE sets: VirtIO and containers. 0 means the bridge's MTU."""
 
 
 def hardware(config: Mapping[str, str], raw: Iterable[tuple[str, str]] = ()) -> Hardware:
@@ -86,7 +92,7 @@ def hardware(config: Mapping[str, str], raw: Iterable[tuple[str, str]] = ()) -> 
         raw: a container's own lines for LXC, such as ``lxc.mount.entry``.
     """
     drives, devices, mapped = [], [], set[tuple[str, str]]()
-    bridges, networks = set[str](), set[str]()
+    bridges, networks, mtus = set[str](), set[str](), set[tuple[str, int]]()
     for key, value in sorted(config.items()):
         first, *rest = value.split(",")
         options = dict(part.partition("=")[::2] for part in rest)
@@ -104,6 +110,9 @@ def hardware(config: Mapping[str, str], raw: Iterable[tuple[str, str]] = ()) -> 
         elif _CARD.fullmatch(key) and "bridge" in options:
             bridges.add(options["bridge"])
             networks.add(options["bridge"] + (f" VLAN {options['tag']}" if "tag" in options else ""))
+            if "rootfs" in config or "virtio" in (first.partition("=")[0], first.removeprefix("model=")):
+                mtu = _count(options, "mtu")
+                mtus.add((options["bridge"], mtu if mtu > 1 else 0))
         elif _DRIVE.fullmatch(key):
             volume = first.removeprefix("file=").removeprefix("volume=")
             medium = options.get("media") == "cdrom"
@@ -129,9 +138,10 @@ def hardware(config: Mapping[str, str], raw: Iterable[tuple[str, str]] = ()) -> 
     return Hardware(
         tuple(drives), tuple(devices), frozenset(bridges), frozenset(networks), files, cores,
         kind, needed_features(cpu), machine if re.search(r"-\d", machine) else "", kind == "host", frozenset(mapped),
-        host_paths(config, raw), inherited_features(cpu),
+        host_paths(config, raw), inherited_features(cpu), _count(config, "balloon", 0) * 2**20,
+        config.get("hugepages", ""), frozenset(mtus),
     )  # fmt: skip
 
 
-def _count(config: Mapping[str, str], key: str) -> int:
-    return int(text) if (text := config.get(key, "")).isdecimal() else 1
+def _count(config: Mapping[str, str], key: str, default: int = 1) -> int:
+    return int(text) if (text := config.get(key, "")).isdecimal() else default

@@ -32,6 +32,8 @@ class Layout:
     ceph_tiebreaker: str = ""
     """The name of the tiebreaker mon of a stretched Ceph cluster."""
     ceph_room: str = ""
+    interfaces: Mapping[str, str] = field(default_factory=dict)
+    """Network → its interface or bridge on every node, if the inventory names one."""
 
     def room_of(self, node: str) -> str:
         """Return that node's room; empty if it has none."""

@@ -1,9 +1,11 @@
-"""Which network cards a node's corosync links and bridges go over, by ``ip -j -d addr show`` (ip-address(8))."""
+"""Which NICs and bonds a node's addresses, bridges and routes go over, by ``ip -j -d addr show`` (ip-address(8))."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from ipaddress import ip_address, ip_network
 from typing import Any
 
 from pytest_pveha.clock import Deadline
@@ -16,31 +18,92 @@ _UNKNOWN = frozenset({"openvswitch"})
 """Kinds of links whose cards ip(8) doesn't show."""
 
 
+@dataclass(frozen=True, slots=True)
+class Wiring:
+    """What a node's kernel says of each link, by name."""
+
+    links: Mapping[str, Mapping[str, Any]]
+
+    @property
+    def addresses(self) -> dict[str, str]:
+        """Return the link of each of the node's addresses."""
+        return {str(row["local"]): name for name, link in self.links.items() for row in link.get("addr_info", ())}
+
+    def link_in(self, cidr: str) -> str:
+        """Return the link that has an address in that network; empty if there is none."""
+        network = ip_network(cidr, strict=False)
+        return next((name for address, name in self.addresses.items() if ip_address(address) in network), "")
+
+    def kind(self, name: str) -> str:
+        """Return the link's kind, such as ``bond``, ``bridge`` or ``vlan``; empty for a NIC."""
+        return str((self.links.get(name, {}).get("linkinfo") or {}).get("info_kind") or "")
+
+    def mtu(self, name: str) -> int | None:
+        """Return the link's MTU; None if it isn't shown."""
+        mtu = self.links.get(name, {}).get("mtu")
+        return mtu if isinstance(mtu, int) else None
+
+    def cards(self, name: str) -> frozenset[str]:
+        """Return the NICs below a bond, bridge or VLAN; the NIC itself if it is one; nothing if that isn't shown."""
+        if not name or self.kind(name) in _UNKNOWN | _OF_GUESTS:
+            return frozenset()
+        if self.kind(name) in ("bond", "bridge", "vlan"):
+            return frozenset[str]().union(*map(self.cards, self._below(name)))
+        return frozenset({name})
+
+    def cards_at(self, address: str) -> frozenset[str]:
+        """Return the NICs that carry that address of the node; nothing if that isn't shown."""
+        return self.cards(self.addresses.get(address, ""))
+
+    def only_card(self, addresses: Iterable[str]) -> str:
+        """Return the NIC that alone carries all these addresses; empty if there is none, or that isn't shown."""
+        over = [self.cards_at(address) for address in addresses]
+        every = frozenset[str]().union(*over)
+        return next(iter(every)) if len(every) == 1 and all(over) else ""
+
+    def bonds(self, name: str) -> dict[str, str]:
+        """Return the bonds that the link is or goes over, each with its mode; the mode is empty if it isn't shown."""
+        if self.kind(name) == "bond":
+            settings = self.links[name]["linkinfo"].get("info_data")
+            return {name: str(settings.get("mode", "")) if isinstance(settings, dict) else ""}
+        return {bond: mode for below in self._below(name) for bond, mode in self.bonds(below).items()}
+
+    def _below(self, name: str) -> list[str]:
+        if self.kind(name) == "vlan":
+            return [str(self.links[name].get("link", ""))]
+        return [port for port, row in self.links.items() if row.get("master") == name]
+
+
+def wiring(node: Node, deadline: Deadline) -> Wiring:
+    """Return the node's links."""
+    return Wiring(_links(node, deadline))
+
+
 def only_card(node: Node, addresses: Iterable[str], deadline: Deadline) -> str:
-    """Return the network card that alone carries all these addresses of the node; empty if there is none, or the
-    kernel doesn't tell."""
-    links = _links(node, deadline)
-    at = {str(row["local"]): name for name, link in links.items() for row in link.get("addr_info", ())}
-    over = [cards(links, at[address]) if address in at else frozenset[str]() for address in addresses]
-    every = frozenset[str]().union(*over)
-    return next(iter(every)) if len(every) == 1 and all(over) else ""
+    """Return the NIC that alone carries all these addresses of the node; empty if there is none or it is unknown."""
+    return wiring(node, deadline).only_card(addresses)
 
 
 def cards_alone(node: Node, deadline: Deadline) -> dict[str, str]:
-    """Return the bridges of the node that go over one network card alone, each with that card."""
-    links = _links(node, deadline)
-    bridges = [name for name, link in links.items() if (link.get("linkinfo") or {}).get("info_kind") == "bridge"]
-    return {name: next(iter(over)) for name in bridges if len(over := cards(links, name)) == 1}
+    """Return the bridges of the node that go over one NIC alone, each with that NIC."""
+    wired = wiring(node, deadline)
+    bridges = [name for name in wired.links if wired.kind(name) == "bridge"]
+    return {name: next(iter(over)) for name in bridges if len(over := wired.cards(name)) == 1}
 
 
 def cards_below(node: Node, deadline: Deadline) -> dict[str, frozenset[str]]:
-    """Return the network cards below each link of the node, by the link's name and by each of its addresses."""
-    links = _links(node, deadline)
-    return {
-        key: cards(links, name)
-        for name, link in links.items()
-        for key in (name, *(str(row["local"]) for row in link.get("addr_info", ())))
-    }
+    """Return the NICs below each link of the node, by the link's name and by each of its addresses."""
+    wired = wiring(node, deadline)
+    return {key: wired.cards(name) for key, name in ({name: name for name in wired.links} | wired.addresses).items()}
+
+
+def link_to(node: Node, address: str, deadline: Deadline) -> str:
+    """Return the link over which the node sends to that address (ip-route(8))."""
+    text = node.command(deadline, "ip", "-j", "route", "get", address)
+    try:
+        return str(json.loads(text)[0]["dev"])
+    except (ValueError, TypeError, LookupError) as error:
+        raise ProtocolError(f"node {node.name}: `ip -j route get {address}` printed {text.strip()[:80]!r}") from error
 
 
 def _links(node: Node, deadline: Deadline) -> dict[str, Mapping[str, Any]]:
@@ -49,22 +112,8 @@ def _links(node: Node, deadline: Deadline) -> dict[str, Mapping[str, Any]]:
     try:
         links = {str(link["ifname"]): link for link in json.loads(text) if link}
         for link in links.values():
-            [str(row["local"]) for row in link.get("addr_info", ())]
+            [ip_address(row["local"]) for row in link.get("addr_info", ())]
             (link.get("linkinfo") or {}).get("info_kind")
     except (ValueError, TypeError, KeyError, AttributeError) as error:
         raise ProtocolError(f"node {node.name}: `ip -j -d addr show` printed {text.strip()[:80]!r}") from error
     return links
-
-
-def cards(links: Mapping[str, Mapping[str, Any]], name: str) -> frozenset[str]:
-    """Return the cards below a bond, a bridge or a VLAN; the card itself if it is one; nothing if that isn't shown."""
-    link = links.get(name, {})
-    kind = (link.get("linkinfo") or {}).get("info_kind")
-    if kind in _UNKNOWN | _OF_GUESTS:
-        return frozenset()
-    if kind in ("bond", "bridge"):
-        ports = [port for port, row in links.items() if row.get("master") == name]
-        return frozenset[str]().union(*(cards(links, port) for port in ports))
-    if kind == "vlan":
-        return cards(links, str(link.get("link")))
-    return frozenset({name})

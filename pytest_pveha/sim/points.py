@@ -129,6 +129,9 @@ ANSWERS: dict[str, Point] = {
     "switches_of": _point("the names of the switches that carry a network", "network"),
     "uplink": _point("whether the card behind the node's bridge has a link", "node"),
     "bridges": _point("the bridges that the node has", "node"),
+    "bridge_mtu": _point("the MTU of the node's first bridge", "node"),
+    "lldp_switches": _point("the switch that lldpd sees behind each NIC of the node; empty: it has no lldpd", "node"),
+    "bond_mode": _point("the mode of a bond, such as balance-rr", "bond"),
     "card_name": _point("the name that the node's next boot gives a network card", "node", "card"),
     "bond_member_carries": _point("whether anything passes over a bond's card that has a link", "bond", "member"),
     "lacp_slow": _point("whether a bond's partner speaks every 30 s only", "bond"),
@@ -164,6 +167,7 @@ ANSWERS: dict[str, Point] = {
     "death_overlooked": _point("whether HA goes on calling a guest started whose process was killed", "guest"),
     # guests
     "guest_config": _point("the guest's configuration, as long as nobody has written it", "guest"),
+    "pending_changes": _point("the settings that the guest's next start applies", "guest"),
     "guest_drives": _point("the drives and devices in the guest's configuration", "guest"),
     "start_error": _point("why the guest cannot start on the node; empty: it can", "guest", "node"),
     "migration_error": _point(
@@ -195,6 +199,7 @@ ANSWERS: dict[str, Point] = {
     "storage_volumes": _point("what a node lists on a storage, as the API tells it", "storage", "node"),
     "called_shared": _point("whether a storage's configuration says that all nodes have the same there", "storage"),
     "path_timeout": _point("seconds after which requests to a silent iSCSI server fail; None: never", "storage"),
+    "metadata_servers": _point("the names of the nodes that run an MDS of CephFS; the first is active"),
     "pool_health": _point("the state of a node's ZFS pool", "node"),
     "disk_left_out": _point("whether the guest has a disk that is not replicated", "guest"),
     "replication_target": _point("the name of the node that a job replicates to at first", "job"),

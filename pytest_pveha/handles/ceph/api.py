@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError, Unreachable
@@ -15,6 +15,8 @@ from pytest_pveha.wire.pve_api import TRY_SECONDS, PveApi, api_path
 _HAS_NONE: Final = ("binary not installed", "pveceph configuration not initialized")
 """Messages, with status 500, of a node without Ceph (pve-manager, Ceph/Tools.pm)."""
 
+T = TypeVar("T")
+
 
 @dataclass(frozen=True, slots=True)
 class CephDaemons:
@@ -22,6 +24,19 @@ class CephDaemons:
 
     osds: Mapping[str, tuple[int, ...]]
     mons: Mapping[str, tuple[str, ...]]
+
+
+@dataclass(frozen=True, slots=True)
+class Mds:
+    """A metadata server of CephFS."""
+
+    name: str
+    host: str
+    """Empty if it isn't reported."""
+    state: str
+    """Such as ``up:active``, ``up:standby``, ``up:standby-replay`` or ``stopped``."""
+    serves: tuple[str, int] | None = None
+    """The file system and the rank that it serves or follows."""
 
 
 class Ceph:
@@ -44,13 +59,19 @@ class Ceph:
 
     def daemons(self, nodes: Iterable[str], deadline: Deadline) -> CephDaemons:
         """Return each node's daemons, according to the first of these nodes that has Ceph."""
-        first, *others = nodes
-        try:
-            return self._daemons(first, deadline)
-        except ProtocolError as error:
-            if not (others and has_none(error)):
-                raise
-        return self.daemons(others, deadline)
+        return _of_first(nodes, lambda node: self._daemons(node, deadline))
+
+    def metadata_servers(self, nodes: Iterable[str], deadline: Deadline) -> tuple[Mds, ...]:
+        """Return all metadata servers, according to the first of these nodes that has Ceph.
+
+        Source: pve-manager 9.2.11, API2/Ceph/MDS.pm.
+        """
+
+        def ask(node: str) -> tuple[Mds, ...]:
+            path = api_path("nodes", node, "ceph", "mds")
+            return tuple(map(_mds, some_rows(self._api.get(path, deadline=deadline).value, f"GET {path}")))
+
+        return _of_first(nodes, ask)
 
     def _daemons(self, node: str, deadline: Deadline) -> CephDaemons:
         """Combine GET /nodes/{n}/ceph/osd (a CRUSH tree), …/mon, and the host name that each OSD reports.
@@ -98,6 +119,22 @@ class Ceph:
 
 def has_none(error: ProtocolError) -> bool:
     return error.status == 500 and any(words in str(error) for words in _HAS_NONE)
+
+
+def _of_first(nodes: Iterable[str], ask: Callable[[str], T]) -> T:
+    """Return the answer of the first node that has Ceph."""
+    first, *others = nodes
+    try:
+        return ask(first)
+    except ProtocolError as error:
+        if not (others and has_none(error)):
+            raise
+    return _of_first(others, ask)
+
+
+def _mds(row: JsonObject) -> Mds:
+    serves = (row.word("fs_name"), row.id("rank")) if row.values.get("fs_name") else None
+    return Mds(row.word("name"), row.word("host", ""), row.word("state", "unknown"), serves)
 
 
 def _osds(root: JsonObject) -> dict[str, tuple[int, ...]]:

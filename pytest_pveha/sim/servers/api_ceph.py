@@ -204,6 +204,17 @@ def ceph_mons(call: Call, node: str) -> list[dict[str, Any]]:
     return mons
 
 
+@route("GET", "/nodes/{node}/ceph/mds", EITHER, asks_ceph=True)
+def ceph_metadata_servers(call: Call, node: str) -> list[dict[str, Any]]:
+    """Return the metadata servers (pve-manager 9.2.11, API2/Ceph/MDS.pm). CephFS itself isn't simulated."""
+    _ceph(call)
+    active, standby = {"state": "up:active", "rank": 0, "fs_name": "cephfs"}, {"state": "up:standby", "rank": -1}
+    return [
+        {"name": f"{host}-{number}", "host": host, "standby_replay": False, **(standby if number else active)}
+        for number, host in enumerate(call.world.points.ask("metadata_servers", list[str]()))
+    ]
+
+
 @route("GET", "/nodes/{node}/ceph/mgr", EITHER, asks_ceph=True)
 def ceph_mgrs(call: Call, node: str) -> list[dict[str, Any]]:
     """Return the managers: active, standby or stopped."""

@@ -71,12 +71,28 @@ def guest_status(call: Call, node: str, kind: str, vmid: str) -> dict[str, Any]:
 
 @route("GET", "/nodes/{node}/{kind:qemu|lxc}/{vmid}/config", ("VM.Audit",), "/vms/{vmid}")
 def guest_config(call: Call, node: str, kind: str, vmid: str) -> dict[str, Any]:
-    """Return one guest's configuration."""
-    config = configured(call.facts, guest_at(call, kind, vmid))
+    """Return one guest's configuration, with its pending changes (pve-guest-common, load_current_config)."""
+    guest = guest_at(call, kind, vmid)
+    config = configured(call.facts, guest) | _pending(call, guest)
     numbers = {key: int(config[key]) for key in _NUMBERS & config.keys() if config[key].isdigit()}
     raw = [[key, value] for key, value in config.items() if key.startswith("lxc.")]
     plain = {key: value for key, value in config.items() if not key.startswith("lxc.")}
     return {**plain, **numbers, **({"lxc": raw} if raw else {}), "digest": digest_of(config)}
+
+
+@route("GET", "/nodes/{node}/{kind:qemu|lxc}/{vmid}/pending", ("VM.Audit",), "/vms/{vmid}")
+def guest_pending(call: Call, node: str, kind: str, vmid: str) -> list[dict[str, str]]:
+    """Return each setting with its present and its pending value (pve-guest-common, config_with_pending_array)."""
+    guest = guest_at(call, kind, vmid)
+    config = configured(call.facts, guest)
+    rows = {key: {"key": key, "value": value} for key, value in config.items() if not key.startswith("lxc.")}
+    for key, value in _pending(call, guest).items():
+        rows.setdefault(key, {"key": key})["pending"] = value
+    return list(rows.values())
+
+
+def _pending(call: Call, guest: Guest) -> dict[str, str]:
+    return call.world.points.ask("pending_changes", dict[str, str](), guest)
 
 
 @route(

@@ -16,6 +16,7 @@ from pytest_pveha.sim.world.model import Node
 from pytest_pveha.sim.world.pbs import KEY
 
 _WATCHDOG = "/sys/class/watchdog/watchdog0/"
+_HUGE_PAGES = "/sys/kernel/mm/hugepages/hugepages"
 _OS_RELEASE = """PRETTY_NAME="Debian GNU/Linux 13 (trixie)"
 NAME="Debian GNU/Linux"
 VERSION_ID="13"
@@ -90,6 +91,7 @@ def _always(facts: Facts) -> dict[str, Callable[[], str]]:
     return {
         **{f"/boot/vmlinuz-{kernel}": partial(str, "") for kernel in kernels},
         **{f"/sys/devices/system/cpu/cpu{number}": partial(str, "") for number in range(CPUS)},
+        **{f"{_HUGE_PAGES}-{size}kB/free_hugepages": partial(str, "0\n") for size in (2048, 1048576)},
         "/sys/class/rtc/rtc0/since_epoch": lambda: f"{int(facts.now + ahead)}\n",
         "/proc/sys/kernel/random/boot_id": lambda: f"{facts.node.boot_id}\n",
         "/proc/uptime": lambda: f"{facts.uptime():.2f} {facts.uptime() * 8:.2f}\n",

@@ -9,9 +9,19 @@ from typing import Any
 
 from pytest_pveha.sim.servers.facts import Facts
 from pytest_pveha.sim.spec import BondSpec
+from pytest_pveha.sim.world.ceph.wires import CARDS
 
 FOLDER = "/proc/net/bonding/"
-_MODES = {"802.3ad": "IEEE 802.3ad Dynamic link aggregation", "active-backup": "fault-tolerance (active-backup)"}
+_MODES = {
+    "802.3ad": "IEEE 802.3ad Dynamic link aggregation",
+    "active-backup": "fault-tolerance (active-backup)",
+    "balance-rr": "load balancing (round-robin)",
+    "balance-xor": "load balancing (xor)",
+    "balance-tlb": "transmit load balancing",
+    "balance-alb": "adaptive load balancing",
+    "broadcast": "fault-tolerance (broadcast)",
+}
+MTU = 1500
 _SWITCH = "00:23:04:ee:be:01"
 
 
@@ -43,7 +53,7 @@ def links(facts: Facts) -> list[dict[str, Any]]:
                 "ifname": bond.name,
                 "flags": ["BROADCAST", "MULTICAST", "MASTER", "UP", "LOWER_UP"],
                 "operstate": "UP",
-                "linkinfo": {"info_kind": "bond", "info_data": {"mode": bond.mode, "miimon": 100}},
+                "linkinfo": {"info_kind": "bond", "info_data": {"mode": _mode(facts, bond), "miimon": 100}},
             }
         )
     return rows
@@ -52,26 +62,41 @@ def links(facts: Facts) -> list[dict[str, Any]]:
 def links_with_addresses(facts: Facts) -> list[dict[str, Any]]:
     """Every link that exists for the cluster's sake, with its addresses.
 
-    Each corosync link has a card of its own, and so has the guests' bridge.
+    Each corosync link and each network of Ceph has a NIC of its own, and so has the guests' bridge.
     """
     rows = {row["ifname"]: {**row, "addr_info": []} for row in links(facts)}
     carried = {network: bond.name for bond in facts.world.bonds.specs for network in bond.carries}
-    for link in range(facts.world.spec.links):
-        usual = carried.get(f"corosync{link}", f"enp{link + 1}s0")
-        name = facts.world.points.ask("corosync_card", usual, facts.node, link)
-        card: dict[str, Any] = {"ifname": name, "flags": ["BROADCAST", "MULTICAST", "UP", "LOWER_UP"], "addr_info": []}
-        if "." in name:  # a VLAN, called after the card that it is on
-            below = name.partition(".")[0]
-            rows.setdefault(below, {**card, "ifname": below, "addr_info": []})
-            card |= {"link": below, "linkinfo": {"info_kind": "vlan"}}
-        address = {"family": "inet", "local": facts.address(facts.node, link), "prefixlen": 24, "scope": "global"}
-        rows.setdefault(name, card)["addr_info"].append(address)
-    port = carried.get("guest", "eno1")
-    rows.setdefault(port, {"ifname": port, "flags": ["BROADCAST", "MULTICAST", "UP", "LOWER_UP"], "addr_info": []})
-    rows[port]["master"] = "vmbr0"
-    bridge = {"flags": ["BROADCAST", "MULTICAST", "UP", "LOWER_UP"], "linkinfo": {"info_kind": "bridge"}}
-    rows["vmbr0"] = {"ifname": "vmbr0", **bridge, "addr_info": []}
-    return list(rows.values())
+    node, ask, ceph = facts.node, facts.world.points.ask, facts.world.ceph
+    addresses = {
+        facts.address(node, link): ask("corosync_card", carried.get(f"corosync{link}", f"enp{link + 1}s0"), node, link)
+        for link in range(facts.world.spec.links)
+    }
+    if ceph is not None:
+        for kind in ceph.network.kinds:
+            addresses[ceph.network.address(node.name, kind)] = carried.get(f"ceph_{kind}", CARDS[kind])
+    addresses.setdefault(facts.world.network.management(node), "vmbr0")
+
+    def row(name: str) -> dict[str, Any]:
+        flags = ["BROADCAST", "MULTICAST", "UP", "LOWER_UP"]
+        return rows.setdefault(name, {"ifname": name, "flags": flags, "addr_info": []})
+
+    for address, name in addresses.items():
+        if "." in name:  # a VLAN, called after the NIC that it is on
+            below = row(name.partition(".")[0])["ifname"]
+            row(name).update(link=below, linkinfo={"info_kind": "vlan"})
+        row(name)["addr_info"].append({"family": "inet", "local": address, "prefixlen": 24, "scope": "global"})
+    row(carried.get("guest", "eno1"))["master"] = "vmbr0"
+    row("vmbr0").update(mtu=ask("bridge_mtu", MTU, node), linkinfo={"info_kind": "bridge"})
+    return [{"mtu": MTU, **link} for link in rows.values()]
+
+
+def link_to(facts: Facts, address: str) -> str:
+    """Return the link in whose network the address lies, or else the bridge, which has the default route."""
+    network = address.rpartition(".")[0]
+    for link in links_with_addresses(facts):
+        if any(own["local"].rpartition(".")[0] == network for own in link["addr_info"]):
+            return str(link["ifname"])
+    return "vmbr0"
 
 
 def bonding(facts: Facts, path: str) -> str | None:
@@ -80,10 +105,14 @@ def bonding(facts: Facts, path: str) -> str | None:
     return None if named is None else _told(facts, named)
 
 
+def _mode(facts: Facts, bond: BondSpec) -> str:
+    return facts.world.points.ask("bond_mode", bond.mode, bond)
+
+
 def _told(facts: Facts, bond: BondSpec) -> str:
     up = [member for member in bond.members if facts.world.bonds.up(facts.node, member)]
-    lacp = bond.mode == "802.3ad"
-    head = f"Ethernet Channel Bonding Driver: v6.17.2-1-pve\n\nBonding Mode: {_MODES[bond.mode]}\n"
+    lacp = _mode(facts, bond) == "802.3ad"
+    head = f"Ethernet Channel Bonding Driver: v6.17.2-1-pve\n\nBonding Mode: {_MODES[_mode(facts, bond)]}\n"
     if lacp:
         head += "Transmit Hash Policy: layer3+4 (1)\n"
     else:

@@ -10,7 +10,7 @@ from pytest_pveha.sim.servers.commands.guest_processes import processes_here
 from pytest_pveha.sim.servers.commands.registry import command
 from pytest_pveha.sim.servers.facts import Facts
 from pytest_pveha.sim.servers.generated_files import ROUTER
-from pytest_pveha.sim.servers.links import links, links_with_addresses
+from pytest_pveha.sim.servers.links import link_to, links, links_with_addresses
 from pytest_pveha.sim.servers.shell import Invocation, Result
 from pytest_pveha.sim.world.ceph.wires import CARDS
 from pytest_pveha.sim.world.configs import config_of
@@ -34,6 +34,8 @@ def _ip(call: Invocation) -> Result:
             return Result(out=f"{json.dumps(links(facts))}\n")
         case ["-j", "-d", "addr", "show"]:
             return Result(out=f"{json.dumps(links_with_addresses(facts))}\n")
+        case ["-j", "route", "get", address]:
+            return Result(out=f"{json.dumps([{'dst': address, 'dev': link_to(facts, address)}])}\n")
         case ["link"] | ["link", "show"]:
             return Result(out="".join(_lines(facts).values()))
         case ["link" | "addr" as what, "show", name] | ["--json" as what, "link", "show", name]:

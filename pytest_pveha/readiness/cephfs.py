@@ -1,0 +1,38 @@
+"""The check that CephFS outlasts the host of its metadata server."""
+
+from __future__ import annotations
+
+from pytest_pveha.observe.answer import Answer, cant_tell, yes
+from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.readiness.check import check, unless
+
+_STANDBY, _FOLLOWING = "up:standby", "up:standby-replay"
+
+
+@check(
+    "ceph-mds",
+    "Each active MDS of CephFS has a standby on another host",
+    "Run `pveceph mds create` on another node",
+    short="Standby MDS",
+    headline="CephFS stops if {subject} fails, because too few metadata servers (MDS) stand by on other hosts",
+    level="warning",
+    about="ceph",
+)
+def standby_mds(observer: Observer) -> Answer:
+    """A standby can take over any rank; one in standby-replay only the rank that it follows (Ceph's documentation,
+    "CephFS: Terminology" and "Configuring standby-replay")."""
+    site = observer.site
+    servers = site.ceph.metadata_servers(site.nodes.names, site.clock.deadline(READ))
+    up = [mds for mds in servers if mds.state.startswith("up:")]
+    if homeless := [mds.name for mds in up if not mds.host]:
+        return cant_tell(f"Ceph doesn't report the host of MDS {', '.join(homeless)}")
+    active = [mds for mds in up if mds.state not in (_STANDBY, _FOLLOWING)]
+    findings = []
+    for host in sorted({mds.host for mds in active}):
+        others = [mds for mds in up if mds.host != host]
+        followed = {mds.serves for mds in others if mds.state == _FOLLOWING}
+        lost = [mds.name for mds in active if mds.host == host and mds.serves not in followed]
+        if len(lost) > (standbys := sum(mds.state == _STANDBY for mds in others)):
+            findings.append(standby_mds.code(host, f"active there: {', '.join(lost)}; standby elsewhere: {standbys}"))
+    counts = f"{len(active)} active, {len(up) - len(active)} standby" if active else "no MDS is active"
+    return unless(findings, yes(counts))

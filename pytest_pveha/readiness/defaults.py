@@ -1,0 +1,80 @@
+"""Advice on defaults of Proxmox VE that weaken HA. These checks only warn."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from pytest_pveha.handles import watchdog
+from pytest_pveha.observe.answer import Answer, cant_tell, not_there, wrong, yes
+from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.readiness.check import check
+
+_INSTEAD = {
+    "conditional": "they stay down during a reboot, and are restarted elsewhere minutes after a power-off",
+    "freeze": "they stay down until the node is back",
+    "failover": "they are restarted elsewhere minutes later, unless the node is back by then",
+}
+"""What happens to the guests under each other policy (PVE Administration Guide, "Shutdown Policy")."""
+
+
+def _set_to_migrate(others: dict[str, str]) -> str:
+    """Return the remedy. The command replaces the whole option ``ha``, so it repeats the other parts."""
+    parts = ",".join(f"{key}={value}" for key, value in {**others, "shutdown_policy": "migrate"}.items())
+    return f"Run `pvesh set /cluster/options --ha {parts}` on any node"
+
+
+@check(
+    "shutdown-policy",
+    "HA migrates guests before their node reboots or shuts down",
+    _set_to_migrate({}),
+    short="Shutdown policy",
+    headline="HA guests are stopped instead of migrated when their node reboots (shutdown policy: {policy})",
+    level="warning",
+)
+def shutdown_policy(observer: Observer) -> Answer:
+    options = observer.site.cluster.ha_options(observer.site.clock.deadline(READ))
+    policy = options["shutdown_policy"]
+    if policy == "migrate":
+        return yes("the shutdown policy is migrate")
+    if policy not in _INSTEAD:
+        return cant_tell(f"the shutdown policy is {policy!r}, which this version of pveha doesn't know")
+    return wrong(replace(shutdown_policy.code("", _INSTEAD[policy], policy=policy), remedy=_set_to_migrate(options)))
+
+
+@check(
+    "ha-coverage",
+    "Every running guest is under HA",
+    "Run `ha-manager add vm:VMID` (or `ct:VMID`) for each guest that must survive the loss of its node",
+    short="Guests without HA",
+    headline="running guests without HA stay down if their node fails ({count} of {running})",
+    level="warning",
+)
+def ha_coverage(observer: Observer) -> Answer:
+    cluster, deadline = observer.site.cluster, observer.site.clock.deadline
+    managed = {sid for sid, state in cluster.wanted(deadline(READ)).items() if state != "ignored"}
+    running = [row for _, row in sorted(cluster.guests(deadline(READ)).items()) if row.status == "running"]
+    alone = [row for row in running if row.sid not in managed]
+    if not alone:
+        return yes(f"all {len(running)} running guests are under HA")
+    names = ", ".join(f"{row.sid} ({row.name})" if row.name else row.sid for row in alone)
+    return wrong(ha_coverage.code("", names, count=len(alone), running=len(running), guests=[row.sid for row in alone]))
+
+
+@check(
+    "softdog",
+    "Every node has a hardware watchdog",
+    "Set `WATCHDOG_MODULE` in /etc/default/pve-ha-manager to the server's driver (`iTCO_wdt`, `ipmi_watchdog`), reboot "
+    "the node, and run the watchdog test",
+    short="Hardware watchdog",
+    headline="the watchdog of {nodes} is softdog, which can't reset a node whose kernel has stopped",
+    level="warning",
+    about="nodes",
+)
+def softdog(observer: Observer) -> Answer:
+    site = observer.site
+    if not site.cluster.proxmox:
+        return not_there()
+    drivers = {node.name: watchdog.identity(node, site.clock.deadline(READ)) for node in site.nodes}
+    if soft := [name for name, driver in drivers.items() if driver == watchdog.SOFTWARE]:
+        return wrong(softdog.code(nodes=soft))
+    return yes("; ".join(f"{name}: {driver}" for name, driver in drivers.items()))

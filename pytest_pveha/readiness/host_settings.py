@@ -1,0 +1,128 @@
+"""Checks that an HA guest would start on another node as it runs now: huge pages, MTU, and pending changes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator
+from functools import cache
+
+from pytest_pveha.handles import huge_pages, ring_cards
+from pytest_pveha.handles.cluster import GuestRow
+from pytest_pveha.handles.huge_pages import LARGE, SMALL
+from pytest_pveha.observe.answer import Answer, yes
+from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.readiness.check import check, unless
+from pytest_pveha.terms.finding import Finding, define
+
+NO_HUGE_PAGES = define(
+    "huge-pages-missing",
+    "{subject} can't start on {nodes}, where the kernel has no huge pages of {size} MiB",
+    "Choose a size that all nodes have (`qm set VMID --hugepages 2`), or keep the guest away with a strict HA rule",
+)
+FEW_HUGE_PAGES = define(
+    "huge-pages-unreserved",
+    "{subject} may not start on {nodes}, where fewer than its {pages} huge pages of 1 GiB are reserved and free",
+    "Reserve them on the kernel's command line there (`hugepagesz=1G hugepages=N`), and reboot the node",
+    "warning",
+)
+SMALL_MTU = define(
+    "bridge-mtu-too-small",
+    "{subject} can't start on {nodes}, where bridge {bridge} doesn't allow its MTU of {mtu}",
+    "Set `mtu {mtu}` for {bridge} and its ports in /etc/network/interfaces there, and run `ifreload -a`",
+)
+OTHER_MTU = define(
+    "bridge-mtu-differs",
+    "bridge {subject} has different MTUs on the nodes, so its guests may fail to migrate or lose large packets",
+    "Give {subject} and its ports the same `mtu` in /etc/network/interfaces of all nodes, and run `ifreload -a`",
+    "warning",
+)
+
+
+@check(
+    "pages-and-mtu",
+    "HA guests find their huge pages and their MTU wherever they may run",
+    "Configure huge pages and bridges alike on all nodes, or name the nodes that have them in a strict HA rule",
+    short="Huge pages and MTU",
+    headline="an HA guest doesn't find its huge pages or its MTU on another node",
+    blocks=True,
+)
+def pages_and_mtu(observer: Observer) -> Answer:
+    """It blocks: a guest that can't start where HA places it ends in state ``error``, which a test couldn't heal."""
+    site, deadline = observer.site, observer.site.clock.deadline
+    rules = site.cluster.ha_rules(deadline(READ))
+    allowed, untold = rules.candidates(), rules.untold()
+
+    @cache
+    def free_pages(node: str, size: int) -> int | None:
+        return huge_pages.free_pages(site.nodes[node], size, deadline(READ))
+
+    @cache
+    def wiring(node: str) -> ring_cards.Wiring:
+        return ring_cards.wiring(site.nodes[node], deadline(READ))
+
+    findings: list[Finding] = []
+    inherited: dict[str, dict[str, int]] = {}
+    guests = _recovered(observer, rules.recovered())
+    for guest in guests:
+        hardware = site.cluster.hardware(guest.sid, guest.node, deadline(READ))
+        nodes = [name for name in site.nodes.names if name == guest.node or name in allowed.get(guest.sid, [name])]
+        own = list(_pages(guest, hardware.huge_pages, nodes, free_pages))
+        for bridge, mtu in sorted(hardware.mtus):
+            # the check "needs" finds a bridge that is missing
+            mtus = {name: there for name in nodes if (there := wiring(name).mtu(bridge))}
+            # qemu-server 9.2.6, QemuServer.pm, print_netdevice_full; pve-container 6.1.10, LXC.pm, update_lxc_config
+            if small := [name for name, there in mtus.items() if there < mtu]:
+                own.append(SMALL_MTU(guest.sid, _listed(mtus), nodes=small, bridge=bridge, mtu=mtu))
+            elif not mtu and len(set(mtus.values())) > 1:
+                inherited.setdefault(bridge, {}).update(mtus)
+        findings += [one.at("warning").noting(untold[guest.sid]) for one in own] if guest.sid in untold else own
+    findings += [OTHER_MTU(bridge, _listed(mtus)) for bridge, mtus in sorted(inherited.items())]
+    return unless(findings, yes(f"every node that may run one of {len(guests)} HA guests has its huge pages and MTU"))
+
+
+def _pages(
+    guest: GuestRow, wanted: str, nodes: Collection[str], free_pages: Callable[[str, int], int | None]
+) -> Iterator[Finding]:
+    """Proxmox VE takes pages that aren't reserved from free memory. A node that has run for a while rarely has whole
+    gibibytes in one piece. ``any`` means large pages if node and guest allow (qemu-server 9.2.6, Memory.pm)."""
+    if not wanted:
+        return
+    if wanted not in ("any", str(SMALL), str(LARGE)):
+        headline = f"we can't tell which huge pages {guest.sid} needs"
+        yield FEW_HUGE_PAGES.unknown(headline, guest.sid, f"hugepages is {wanted!r}")
+        return
+    size = SMALL if wanted == "any" else int(wanted)
+    if lacking := [name for name in nodes if free_pages(name, size) is None]:
+        yield NO_HUGE_PAGES(guest.sid, nodes=lacking, size=size)
+    pages, rest = divmod(guest.memory, LARGE * 2**20)
+    if wanted != str(SMALL) and not rest:
+        free = {name: count for name in nodes if name != guest.node and (count := free_pages(name, LARGE)) is not None}
+        if few := [name for name, count in free.items() if count < pages]:
+            yield FEW_HUGE_PAGES(guest.sid, f"free pages: {_listed(free)}", nodes=few, pages=pages)
+
+
+@check(
+    "pending-changes",
+    "No HA guest has pending changes",
+    "Apply them while you watch (`qm reboot VMID`), or drop them (`qm set VMID --revert KEY`); `pct` for a container",
+    short="Pending guest changes",
+    headline="a failover would start {subject} with changes that were never tried ({settings})",
+    level="warning",
+)
+def pending_changes(observer: Observer) -> Answer:
+    """A start applies them (qemu-server 9.2.6, QemuServer.pm, vm_start_nolock; pve-container 6.1.10, LXC.pm)."""
+    cluster, deadline = observer.site.cluster, observer.site.clock.deadline
+    started = [sid for sid, state in cluster.wanted(deadline(READ)).items() if state == "started"]
+    pending = {row.sid: cluster.pending(row.sid, row.node, deadline(READ)) for row in _recovered(observer, started)}
+    return unless(
+        (pending_changes.code(sid, settings=list(settings)) for sid, settings in pending.items() if settings),
+        yes(f"{len(pending)} HA guests run as they are configured"),
+    )
+
+
+def _recovered(observer: Observer, sids: Collection[str]) -> list[GuestRow]:
+    guests = observer.site.cluster.guests(observer.site.clock.deadline(READ))
+    return [row for sid, row in sorted(guests.items()) if sid in sids]
+
+
+def _listed(figures: dict[str, int]) -> str:
+    return ", ".join(f"{node} {figure}" for node, figure in figures.items())

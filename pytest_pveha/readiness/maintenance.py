@@ -1,0 +1,92 @@
+"""What votes and Ceph's pools already say about the loss of a node, alone or while another is down for maintenance.
+
+No fault is needed to know that, and tests that would try it don't apply.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+
+from pytest_pveha.handles import corosync
+from pytest_pveha.observe import ceph_map
+from pytest_pveha.observe.answer import Answer, cant_tell, wrong, yes
+from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.readiness.check import check, unless
+from pytest_pveha.terms.finding import define
+
+NO_FAILOVER = define(
+    "no-spare-vote",
+    "the cluster loses quorum if {subject} fails, so HA restarts no guest",
+    "Add a node or a quorum device (`pvecm qdevice setup ADDRESS`), and give each node one vote",
+)
+
+
+@check(
+    "spare-votes",
+    "The cluster keeps quorum if a node fails while another is down for maintenance",
+    "Keep maintenance short and announce the risk. Five nodes, or four and a quorum device, survive both",
+    short="Quorum during maintenance",
+    headline="on {nodes} nodes, a failure during another node's maintenance stops the cluster",
+    level="warning",
+    code="maintenance-quorum",
+)
+def spare_votes(observer: Observer) -> Answer:
+    """Corosync's own figures include the votes of a quorum device, and the rule of ``two_node``."""
+    site, deadline = observer.site, observer.site.clock.deadline
+    votes = site.cluster.votes(deadline(READ))
+    counted = corosync.quorum(next(iter(site.nodes)), deadline(READ))
+    if counted.expected < sum(votes.values()):
+        return cant_tell(f"corosync expects {counted.expected} votes, and {sum(votes.values())} are configured")
+
+    def left(lost: int) -> str:
+        return f"{counted.expected - lost} of {counted.expected} votes would be left, and quorum takes {counted.quorum}"
+
+    spare = counted.expected - counted.quorum
+    if vital := [NO_FAILOVER(node, left(own)) for node, own in sorted(votes.items()) if own > spare]:
+        return wrong(*vital)
+    both = sum(sorted(votes.values())[-2:])
+    if len(votes) <= 2:
+        return wrong(spare_votes.code("", "no node would be left", nodes=len(votes)))
+    if both > spare:
+        return wrong(spare_votes.code("", left(both), nodes=len(votes)))
+    return yes(f"without any two nodes, {left(both)}")
+
+
+@check(
+    "ceph-maintenance",
+    "Ceph serves all data if a host fails while another is down for maintenance",
+    "Keep maintenance short and announce the risk. Surviving both takes five hosts with five mons, and pools with "
+    "`size 4` and `min_size 2`. Don't lower `min_size` to 1",
+    short="Ceph during maintenance",
+    headline="a host failure during another host's maintenance stops Ceph's I/O",
+    level="warning",
+    about="ceph",
+)
+def ceph_maintenance(observer: Observer) -> Answer:
+    """Maintenance means ``noout``, so Ceph has made no new copies when the second host fails."""
+    site = observer.site
+    maps = ceph_map.read(observer)
+    hosts = maps.domains("host")
+    if not hosts or not maps.pgs:
+        return cant_tell("Ceph lists no host with OSDs, or no placement group")
+    host_of = {osd: host for host, osds in hosts.items() for osd in osds}
+    stopped = {}
+    for pg in maps.pgs:
+        pool, copies = maps.osd_map.pools.get(pg.pool), [host_of.get(osd) for osd in pg.acting if osd in maps.places]
+        if pool is not None and len(copies) - _most_on_two(copies) < pool.min_size:
+            stopped[pool.name] = f"pool {pool.name} has size {pool.size} and min_size {pool.min_size}"
+    placed = site.ceph.daemons(site.nodes.names, site.clock.deadline(READ)).mons
+    mons = [host for host, names in placed.items() for _ in names]
+    if not mons:
+        return cant_tell("Ceph lists no mon")
+    reasons = list(stopped.values())
+    if (left := len(mons) - _most_on_two(mons)) <= len(mons) // 2:
+        reasons.append(f"{left} of {len(mons)} mons would be left")
+    findings = [ceph_maintenance.code("", "; ".join(reasons), pools=sorted(stopped), mons=len(mons))] if reasons else []
+    return unless(findings, yes("without any two hosts, every pool keeps its min_size and the mons their quorum"))
+
+
+def _most_on_two(hosts: Sequence[object]) -> int:
+    """Return how many of the things on these hosts the loss of two hosts can take."""
+    return sum(count for _, count in Counter(hosts).most_common(2))
