@@ -61,6 +61,11 @@ class Wiring:
         every = frozenset[str]().union(*over)
         return next(iter(every)) if len(every) == 1 and all(over) else ""
 
+    def cards_alone(self) -> dict[str, str]:
+        """Return the bridges that go over one NIC alone, each with that NIC."""
+        bridges = [name for name in self.links if self.kind(name) == "bridge"]
+        return {name: next(iter(over)) for name in bridges if len(over := self.cards(name)) == 1}
+
     def bonds(self, name: str) -> dict[str, str]:
         """Return the bonds that the link is or goes over, each with its mode; the mode is empty if it isn't shown."""
         if self.kind(name) == "bond":
@@ -86,9 +91,7 @@ def only_card(node: Node, addresses: Iterable[str], deadline: Deadline) -> str:
 
 def cards_alone(node: Node, deadline: Deadline) -> dict[str, str]:
     """Return the bridges of the node that go over one NIC alone, each with that NIC."""
-    wired = wiring(node, deadline)
-    bridges = [name for name in wired.links if wired.kind(name) == "bridge"]
-    return {name: next(iter(over)) for name in bridges if len(over := wired.cards(name)) == 1}
+    return wiring(node, deadline).cards_alone()
 
 
 def cards_below(node: Node, deadline: Deadline) -> dict[str, frozenset[str]]:

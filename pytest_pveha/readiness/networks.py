@@ -37,6 +37,12 @@ ONE_SWITCH = define(
     "Move one link to a switch of its own; a small unmanaged one is enough",
     "warning",
 )
+NO_BOND = define(
+    "no-bond",
+    "bridge {subject} has a single NIC on {nodes}, so its guests are cut off if that fails, and HA doesn't notice",
+    "Add a NIC on another switch, put both into a bond, and make that the port of {subject}",
+    "warning",
+)
 
 
 @check(
@@ -150,7 +156,7 @@ def corosync_bond_mode(observer: Observer) -> Answer:
 
 @check(
     "bond-switches",
-    "The members of each bond go to different switches",
+    "The nodes have bonds, whose members go to different switches",
     "Connect one member to a second switch (LACP needs MLAG or a stack for that; a stack may look like one switch)",
     short="Bonds across switches",
     headline="all members of {subject} on {nodes} go to switch {switch}, so the bond fails with that switch",
@@ -161,10 +167,14 @@ def bond_switches(observer: Observer) -> Answer:
     site, deadline = observer.site, observer.site.clock.deadline
     rings = _rings(observer)
     alone: dict[tuple[str, str, str], list[str]] = {}
+    bare: dict[str, list[str]] = {}
     unknown, apart = set[str](), set[str]()
     for node in site.nodes:
         wired = wiring(node, deadline(READ))
-        for bond in bonds.bonds_among(node.name, {name: wired.kind(name) for name in wired.links}):
+        bonded = bonds.bonds_among(node.name, {name: wired.kind(name) for name in wired.links})
+        for bridge in () if bonded else wired.cards_alone():
+            bare.setdefault(bridge, []).append(node.name)
+        for bond in bonded:
             if len(members := wired.cards(bond)) < 2:
                 continue  # the check "bond-members" finds that
             named = _declared(site.layout, wired, rings[node.name], bond)
@@ -176,9 +186,17 @@ def bond_switches(observer: Observer) -> Answer:
                 (apart if named or seen else unknown).add(bond)
     code = bond_switches.code
     findings = [code(bond, f"by {how}", switch=switch, nodes=nodes) for (bond, switch, how), nodes in alone.items()]
+    findings += [NO_BOND(bridge, nodes=nodes) for bridge, nodes in bare.items()]
     if unknown:
         findings.append(_unknown_switches(code, f"the members of {', '.join(sorted(unknown))}"))
-    return unless(findings, yes(f"{', '.join(sorted(apart))}: several switches" if apart else "no node has a bond"))
+    return unless(
+        findings,
+        yes(
+            f"{', '.join(sorted(apart))}: several switches"
+            if apart
+            else "no node has a bond, nor a bridge over one NIC"
+        ),
+    )
 
 
 def _rings(observer: Observer) -> dict[str, tuple[str, ...]]:

@@ -109,6 +109,14 @@ def test_mode_of_a_bond_below_corosync(link: str, mode: str, level: str) -> None
     assert found == ([("corosync-bond-mode", level, "bond0")] if level else [])
 
 
+def test_a_bridge_over_one_nic_warns_on_a_node_without_bonds() -> None:
+    site = wired("eno1", lldp="eno3=a eno4=b")
+    links = [{"ifname": "eno1", "master": "vmbr0"}, {"ifname": "vmbr0", "linkinfo": {"info_kind": "bridge"}}]
+    site.nodes["n2"].outputs["addr show"] = json.dumps(links)
+    (finding,) = site.findings(bond_switches)
+    assert (finding.code, finding.level, finding.fields) == ("no-bond", "warning", {"nodes": ["n2"]})
+
+
 def sharing(site: FakeSite) -> list[str]:
     return [kind for finding in site.findings(corosync_dedicated) for kind in finding.fields["traffic"]]
 
