@@ -11,9 +11,9 @@ from functools import cache
 
 from pytest_pveha.handles.capacity import MEMORY_SHARE, Unplaced, free_memory, never_placed, unplaced
 from pytest_pveha.handles.cluster import GuestRow
-from pytest_pveha.observe.answer import Answer, cant_tell, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, unless, yes
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.readiness.check import check, unless
+from pytest_pveha.readiness.check import check
 from pytest_pveha.terms.finding import Finding, define
 
 TIGHT = define(

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from pytest_pveha.observe.answer import Answer, cant_tell, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, unless, yes
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.readiness.check import check, unless
+from pytest_pveha.readiness.check import check
 
 _STANDBY, _FOLLOWING = "up:standby", "up:standby-replay"
 

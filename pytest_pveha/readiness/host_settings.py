@@ -8,9 +8,10 @@ from functools import cache
 from pytest_pveha.handles import huge_pages, ring_cards
 from pytest_pveha.handles.cluster import GuestRow
 from pytest_pveha.handles.huge_pages import LARGE, SMALL
-from pytest_pveha.observe.answer import Answer, yes
+from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.readiness.check import check, unless
+from pytest_pveha.readiness.check import check
+from pytest_pveha.readiness.placed import Places, wherever_allowed
 from pytest_pveha.terms.finding import Finding, define
 
 NO_HUGE_PAGES = define(
@@ -46,10 +47,14 @@ OTHER_MTU = define(
     blocks=True,
 )
 def pages_and_mtu(observer: Observer) -> Answer:
-    """It blocks: a guest that can't start where HA places it ends in state ``error``, which a test couldn't heal."""
+    """It blocks: a guest that can't start where HA places it ends in state ``error``, which a test couldn't heal.
+
+    A guest doesn't start if its MTU is above the bridge's (qemu-server 9.2.6, QemuServer.pm, print_netdevice_full;
+    pve-container 6.1.10, LXC.pm, update_lxc_config).
+    """
     site, deadline = observer.site, observer.site.clock.deadline
-    rules = site.cluster.ha_rules(deadline(READ))
-    allowed, untold = rules.candidates(), rules.untold()
+    guests = _started(observer)
+    needs = {guest: site.cluster.hardware(guest.sid, guest.node, deadline(READ)) for guest in guests}
 
     @cache
     def free_pages(node: str, size: int) -> int | None:
@@ -59,24 +64,23 @@ def pages_and_mtu(observer: Observer) -> Answer:
     def wiring(node: str) -> ring_cards.Wiring:
         return ring_cards.wiring(site.nodes[node], deadline(READ))
 
-    findings: list[Finding] = []
-    inherited: dict[str, dict[str, int]] = {}
-    guests = _recovered(observer, rules.recovered())
-    for guest in guests:
-        hardware = site.cluster.hardware(guest.sid, guest.node, deadline(READ))
-        nodes = [name for name in site.nodes.names if name == guest.node or name in allowed.get(guest.sid, [name])]
-        own = list(_pages(guest, hardware.huge_pages, nodes, free_pages))
-        for bridge, mtu in sorted(hardware.mtus):
-            # the check "needs" finds a bridge that is missing
-            mtus = {name: there for name in nodes if (there := wiring(name).mtu(bridge))}
-            # qemu-server 9.2.6, QemuServer.pm, print_netdevice_full; pve-container 6.1.10, LXC.pm, update_lxc_config
-            if small := [name for name, there in mtus.items() if there < mtu]:
-                own.append(SMALL_MTU(guest.sid, _listed(mtus), nodes=small, bridge=bridge, mtu=mtu))
-            elif not mtu and len(set(mtus.values())) > 1:
-                inherited.setdefault(bridge, {}).update(mtus)
-        findings += [one.at("warning").noting(untold[guest.sid]) for one in own] if guest.sid in untold else own
-    findings += [OTHER_MTU(bridge, _listed(mtus)) for bridge, mtus in sorted(inherited.items())]
-    return unless(findings, yes(f"every node that may run one of {len(guests)} HA guests has its huge pages and MTU"))
+    def ask(may: Places) -> Answer:
+        findings: list[Finding] = []
+        inherited: dict[str, dict[str, int]] = {}
+        for guest, hardware in needs.items():
+            nodes = [name for name in site.nodes.names if name == guest.node or name in may.get(guest.sid, [name])]
+            findings += _pages(guest, hardware.huge_pages, nodes, free_pages)
+            for bridge, mtu in sorted(hardware.mtus):
+                # the check "needs" finds a bridge that is missing
+                mtus = {name: there for name in nodes if (there := wiring(name).mtu(bridge))}
+                if small := [name for name, there in mtus.items() if there < mtu]:
+                    findings.append(SMALL_MTU(guest.sid, _listed(mtus), nodes=small, bridge=bridge, mtu=mtu))
+                elif not mtu and len(set(mtus.values())) > 1:
+                    inherited.setdefault(bridge, {}).update(mtus)
+        findings += [OTHER_MTU(bridge, _listed(mtus)) for bridge, mtus in sorted(inherited.items())]
+        return unless(findings, yes(f"{len(guests)} HA guests find their huge pages and MTU wherever they may run"))
+
+    return wherever_allowed(observer, ask)
 
 
 def _pages(
@@ -111,17 +115,18 @@ def _pages(
 def pending_changes(observer: Observer) -> Answer:
     """A start applies them (qemu-server 9.2.6, QemuServer.pm, vm_start_nolock; pve-container 6.1.10, LXC.pm)."""
     cluster, deadline = observer.site.cluster, observer.site.clock.deadline
-    started = [sid for sid, state in cluster.wanted(deadline(READ)).items() if state == "started"]
-    pending = {row.sid: cluster.pending(row.sid, row.node, deadline(READ)) for row in _recovered(observer, started)}
+    pending = {row.sid: cluster.pending(row.sid, row.node, deadline(READ)) for row in _started(observer)}
     return unless(
         (pending_changes.code(sid, settings=list(settings)) for sid, settings in pending.items() if settings),
         yes(f"{len(pending)} HA guests run as they are configured"),
     )
 
 
-def _recovered(observer: Observer, sids: Collection[str]) -> list[GuestRow]:
-    guests = observer.site.cluster.guests(observer.site.clock.deadline(READ))
-    return [row for sid, row in sorted(guests.items()) if sid in sids]
+def _started(observer: Observer) -> list[GuestRow]:
+    """Return the guests that HA keeps running."""
+    cluster, deadline = observer.site.cluster, observer.site.clock.deadline
+    wanted = cluster.wanted(deadline(READ))
+    return [row for sid, row in sorted(cluster.guests(deadline(READ)).items()) if wanted.get(sid) == "started"]
 
 
 def _listed(figures: dict[str, int]) -> str:

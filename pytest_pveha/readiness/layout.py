@@ -7,16 +7,14 @@ Ceph, stretch mode; qemu-server, QemuServer.pm (cores of a VM and of its node).
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 
+from pytest_pveha.handles.capacity import MEMORY_SHARE, free_memory, unplaced
 from pytest_pveha.observe.answer import Answer, cant_tell, no, unless, wrong, yes
 from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.readiness.check import check
 from pytest_pveha.readiness.unseen import UNDECLARED
 from pytest_pveha.terms.finding import define
-
-MEMORY_SHARE = 0.9
-"""Share of a node's memory that guests may use. The hypervisor needs the rest."""
 
 PRODUCTION = ("corosync", "guest", "ceph_public", "ceph_cluster", "migration")
 """Prefixes of the names of production networks."""
@@ -228,18 +226,15 @@ def _fits(observer: Observer) -> Answer:
         return cant_tell(f"{', '.join(absent)} doesn't report its memory")
     results, found = [], []
     for room, lost in layout.rooms.items():
-        free = {
-            name: max(0, round(total * MEMORY_SHARE) - used)
-            for name, (total, used) in memory.items()
-            if name not in lost
-        }
+        free = {name: size for name, size in free_memory(memory).items() if name not in lost}
         coming = [row for sid, row in guests.items() if row.node in lost and sid in managed and row.status == "running"]
         needed = sum(row.memory for row in coming)
-        if problem := _unplaced(free, {row.sid: row.memory for row in coming}):
+        if over := unplaced({row.sid: row.memory for row in coming}, free):
             short = needed > sum(total - used for name, (total, used) in memory.items() if name not in lost)
             details = (
                 f"its {len(coming)} HA guests need {_gib(needed)}, and {_gib(sum(free.values()))} are "
-                f"free ({MEMORY_SHARE:.0%} of {_list(free)} less what is used): {problem}"
+                f"free ({MEMORY_SHARE:.0%} of {_list(free)} less what is used): largest first, "
+                f"there is no room for {_list(guest.sid for guest in over)}"
             )
             found.append((_fits.code if short else TIGHT)("", details, room=room))
         most = max((cores.get(name, 0) for name in free), default=0)
@@ -247,18 +242,6 @@ def _fits(observer: Observer) -> Answer:
             found.append(_fits.code("", f"no node has the processors of {_list(wide)}: at most {most}", room=room))
         results.append(f"without {room} {_gib(needed)} of {_gib(sum(free.values()))} free")
     return unless(found, yes("; ".join(results)))
-
-
-def _unplaced(free: Mapping[str, int], guests: Mapping[str, int]) -> str:
-    """Place the largest guest first, each on the node with the most free memory; return why one doesn't fit."""
-    left = dict(free)
-    for sid, size in sorted(guests.items(), key=lambda item: (-item[1], item[0])):
-        best = max(left, key=lambda name: left[name], default=None)
-        if best is None or size > left[best]:
-            room = ", ".join(f"{name} {_gib(size)}" for name, size in left.items())
-            return f"largest first, {sid} ({_gib(size)}) doesn't fit anywhere: {room or 'no node'} left"
-        left[best] -= size
-    return ""
 
 
 def _list(names: Iterable[str]) -> str:

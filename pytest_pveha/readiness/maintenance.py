@@ -10,9 +10,9 @@ from collections.abc import Sequence
 
 from pytest_pveha.handles import corosync
 from pytest_pveha.observe import ceph_map
-from pytest_pveha.observe.answer import Answer, cant_tell, wrong, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, unless, wrong, yes
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.readiness.check import check, unless
+from pytest_pveha.readiness.check import check
 from pytest_pveha.terms.finding import define
 
 NO_FAILOVER = define(

@@ -14,10 +14,11 @@ from pytest_pveha.handles.layout import Layout
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.ring_cards import Wiring, link_to, wiring
 from pytest_pveha.handles.storages import HOLDS_GUESTS
-from pytest_pveha.observe.answer import Answer, cant_tell, wrong, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, unless, wrong, yes
 from pytest_pveha.observe.ceph_map import ASK, told_by
 from pytest_pveha.observe.observer import READ, Observer
-from pytest_pveha.readiness.check import check, unless
+from pytest_pveha.readiness.check import check
+from pytest_pveha.readiness.unseen import UNDECLARED
 from pytest_pveha.terms.finding import Code, Finding, define
 
 ADVISED_AGAINST = frozenset({"balance-rr", "balance-xor", "balance-tlb", "balance-alb"})
@@ -74,7 +75,7 @@ def corosync_redundancy(observer: Observer) -> Answer:
     else:
         findings += [ONE_SWITCH(switch, f"by LLDP on {', '.join(nodes)}") for switch, nodes in _alone(seen).items()]
     if not findings and not named and not all(seen.values()):
-        findings.append(_unknown_switches(ONE_SWITCH, "the corosync links"))
+        findings.append(UNDECLARED(what="which switches the corosync links use", keys="networks.corosyncN.switch"))
     return unless(findings, yes(f"{count} links, over more than one switch"))
 
 
@@ -188,7 +189,8 @@ def bond_switches(observer: Observer) -> Answer:
     findings = [code(bond, f"by {how}", switch=switch, nodes=nodes) for (bond, switch, how), nodes in alone.items()]
     findings += [NO_BOND(bridge, nodes=nodes) for bridge, nodes in bare.items()]
     if unknown:
-        findings.append(_unknown_switches(code, f"the members of {', '.join(sorted(unknown))}"))
+        what = f"which switches the members of {', '.join(sorted(unknown))} use"
+        findings.append(UNDECLARED(what=what, keys="`switch`, and `cidr` or `interface`, of its networks"))
     return unless(
         findings,
         yes(
@@ -249,11 +251,6 @@ def _host(server: str) -> str:
 
 def _nics(nodes: Mapping[str, frozenset[str]]) -> str:
     return "; ".join(f"{node}: {', '.join(sorted(nics))}" for node, nics in nodes.items())
-
-
-def _unknown_switches(code: Code, what: str) -> Finding:
-    finding = code.unknown(f"we can't tell whether {what} go to different switches")
-    return replace(finding, remedy="Add `switch` to each network under `networks` in the inventory, or run lldpd")
 
 
 def _unknown_nics(code: Code, nodes: list[str]) -> Finding:

@@ -83,6 +83,7 @@ def whole(state: str = "whole") -> Told:
     told: Told = copy.deepcopy(RECORDED[state])
     told["/cluster/ceph/flags"] = [{"name": "noout", "value": 0}, {"name": "nodown", "value": 0}]
     told["/nodes/ceph1/ceph/mon"] = [{"name": f"ceph{n}", "host": f"ceph{n}"} for n in (1, 2, 3)]
+    told["/nodes/ceph1/ceph/mds"] = []
     told["/cluster/ceph/metadata"] = {"osd": []}
     told["/nodes/ceph1/ceph/osd"] = {"root": {"name": "default", "type": "root", "children": []}}
     return told
@@ -190,7 +191,7 @@ def nothing(told: Told) -> None:
 # --- what is asked of it ---------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("name", [name for name in CHECKS if name != "ceph-spare-place"])
+@pytest.mark.parametrize("name", [name for name in CHECKS if name not in ("ceph-spare-place", "ceph-maintenance")])
 def test_a_whole_ceph_is_fit(name: str) -> None:
     """Of each check there is a Ceph that passes it: a real one."""
     assert answer(CHECKS[name])[0] == "yes", answer(CHECKS[name])[1]
@@ -429,7 +430,7 @@ def test_a_rule_that_takes_twice_is_understood() -> None:
     assert (verdict, "one pool stays undersized" in saw) == ("no", True), saw
 
 
-@pytest.mark.parametrize("name", [name for name in CHECKS if name not in ("ceph-flags", "ceph-mons")])
+@pytest.mark.parametrize("name", [name for name in CHECKS if name not in ("ceph-flags", "ceph-mons", "ceph-mds")])
 def test_without_mons_nothing_is_fine(name: str) -> None:
     """Where Ceph's own tool has no answer on any node, that is said, and no check says yes."""
     with pytest.raises(SiteError, match=r"no node could say how Ceph is: .*timed out|has no answer"):
@@ -570,3 +571,10 @@ def test_mons_fail_only_if_one_host_takes_their_majority(hosts: str, code: str) 
     put("/nodes/ceph1/ceph/mon", mons)(told)
     check = CHECKS["ceph-mons"]
     assert [found.code for found in CheckResult(check, check.ask(observer(told))).findings] == [code]
+
+
+def test_three_copies_do_not_outlast_a_failure_during_maintenance() -> None:
+    """Pools of size 3 and min_size 2 stop without two hosts, and so do three mons. That is a warning."""
+    check = CHECKS["ceph-maintenance"]
+    (found,) = CheckResult(check, check.ask(observer(whole("whole")))).findings
+    assert (found.level, found.fields) == ("warning", {"pools": ["device_health_metrics", "vmdata"], "mons": 3})

@@ -65,7 +65,7 @@ def test_mtu_of_a_container() -> None:
     assert (finding.subject, finding.fields) == ("ct:101", {"nodes": ["n3"], "bridge": "vmbr0", "mtu": 9000})
 
 
-@pytest.mark.parametrize(("more", "found"), [({}, []), ({"weight": "7"}, [(TOO_SMALL[0], "warning", "vm:101")])])
+@pytest.mark.parametrize(("more", "found"), [({}, []), ({"weight": "7"}, [("places-unknown", "?", "vm:101")])])
 def test_a_node_that_a_rule_excludes_or_may_exclude_fails_nothing(more: dict[str, str], found: object) -> None:
     site = with_bridges(9000, 9000, 1500)
     site.guest("vm:101", "n1", net0=f"virtio={MAC},bridge=vmbr0,mtu=9000")

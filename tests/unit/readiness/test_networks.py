@@ -16,6 +16,8 @@ from pytest_pveha.readiness.networks import (
 )
 from tests.unit.readiness.design_site import FakeSite
 
+UNDECLARED = ("not-in-inventory", "warning", "")
+
 
 def wired(*rings: str, mode: str = "802.3ad", lldp: str = "", bridge: str = "bridge") -> FakeSite:
     """Two nodes whose corosync links go over these interfaces. vmbr0 has the node's own address, on bond0.
@@ -60,38 +62,42 @@ def test_two_links_over_one_nic_warn() -> None:
     [
         (("a", "b"), "", None),
         (("ab", "ab"), "", None),
-        (("a", "a"), "", ("warning", "a")),
-        (("a", ""), "", ("?", "")),
-        ((), "", ("?", "")),
+        (("a", "a"), "", ("corosync-one-switch", "warning", "a")),
+        (("a", ""), "", UNDECLARED),
+        ((), "", UNDECLARED),
         ((), "eno1=a eno2=b", None),
-        ((), "eno1=a eno2=a", ("warning", "a")),
-        (("a", "b"), "eno1=c eno2=c", ("warning", "c")),
-        ((), "eno1=a", ("?", "")),
-        pytest.param((), "eno1=a eno1=b eno2=b", ("?", ""), id="behind an unmanaged switch"),
+        ((), "eno1=a eno2=a", ("corosync-one-switch", "warning", "a")),
+        (("a", "b"), "eno1=c eno2=c", ("corosync-one-switch", "warning", "c")),
+        ((), "eno1=a", UNDECLARED),
+        pytest.param((), "eno1=a eno1=b eno2=b", UNDECLARED, id="behind an unmanaged switch"),
         pytest.param((), "eno1=n2.example.org eno2=n2.example.org", None, id="direct cables"),
     ],
 )
-def test_switches_of_the_links(declared: tuple[str, ...], lldp: str, found: tuple[str, str] | None) -> None:
+def test_switches_of_the_links(declared: tuple[str, ...], lldp: str, found: object) -> None:
     site = wired("eno1", "eno2", lldp=lldp)
     site.layout = Layout(switches={f"corosync{link}": tuple(over) for link, over in enumerate(declared)})
-    assert site.found(corosync_redundancy) == ([("corosync-one-switch", *found)] if found else [])
+    assert site.found(corosync_redundancy) == ([found] if found else [])
 
 
 @pytest.mark.parametrize(
     ("layout", "lldp", "found"),
     [
-        (Layout(switches={"guest": ("a",)}, interfaces={"guest": "vmbr0"}), "", ("warning", "bond0")),
+        (Layout(switches={"guest": ("a",)}, interfaces={"guest": "vmbr0"}), "", ("bond-switches", "warning", "bond0")),
         (Layout(switches={"guest": ("a", "b")}, interfaces={"guest": "vmbr0"}), "", None),
-        (Layout(switches={"migration": ("a",)}, cidrs={"migration": "192.0.2.0/24"}), "", ("warning", "bond0")),
-        (Layout(switches={"corosync0": ("a",)}), "", ("?", "")),
-        (Layout(), "eno3=a eno4=a", ("warning", "bond0")),
+        (
+            Layout(switches={"migration": ("a",)}, cidrs={"migration": "192.0.2.0/24"}),
+            "",
+            ("bond-switches", "warning", "bond0"),
+        ),
+        (Layout(switches={"corosync0": ("a",)}), "", UNDECLARED),
+        (Layout(), "eno3=a eno4=a", ("bond-switches", "warning", "bond0")),
         (Layout(), "eno3=a eno4=b", None),
     ],
 )
-def test_switches_of_a_bond(layout: Layout, lldp: str, found: tuple[str, str] | None) -> None:
+def test_switches_of_a_bond(layout: Layout, lldp: str, found: object) -> None:
     site = wired("eno1", lldp=lldp)
     site.layout = layout
-    assert site.found(bond_switches) == ([("bond-switches", *found)] if found else [])
+    assert site.found(bond_switches) == ([found] if found else [])
 
 
 @pytest.mark.parametrize(
