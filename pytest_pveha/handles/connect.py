@@ -100,6 +100,7 @@ def layout_of(inventory: InventoryFile) -> Layout:
         ups={name: feed.ups for name, feed in model.feeds.items()},
         switches={name: tuple(network.switch) for name, network in model.networks.items()},
         cidrs={name: network.cidr for name, network in model.networks.items() if network.cidr},
+        interfaces={name: network.interface for name, network in model.networks.items() if network.interface},
         device=device.host if device else "",
         device_room=(device.room or "") if device else "",
         device_switch=(device.switch or "") if device else "",

@@ -147,7 +147,8 @@ class SelectedTests:
         for item in items:
             test_of_item = suite_test(item)
             if test_of_item is not None and test_of_item.not_applicable is not None:
-                self._not_applicable.append(test_of_item.row(why.NOT_APPLICABLE(why=test_of_item.not_applicable)))
+                code = why.RULED_OUT if test_of_item.ruled_out else why.NOT_APPLICABLE
+                self._not_applicable.append(test_of_item.row(code(why=test_of_item.not_applicable)))
             elif test_of_item is not None and test_of_item.waived is not None:
                 self._waived.append(test_of_item.row(test_of_item.waived))
             else:

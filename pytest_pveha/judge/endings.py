@@ -85,7 +85,8 @@ def out_of_scope(test: TestFacts) -> Finding | None:
     reasons = [_skipped_as("not applicable", close) if close.outcome == "skipped" else None for close in test.closes]
     if not reasons or None in reasons or test.faults:
         return None
-    return left_out.NOT_APPLICABLE(why=reasons[0])
+    ruled_out = any(found.code == left_out.RULED_OUT.name for found in test.closes[0].findings)
+    return (left_out.RULED_OUT if ruled_out else left_out.NOT_APPLICABLE)(why=reasons[0])
 
 
 def was_cut_short(test: TestFacts) -> bool:

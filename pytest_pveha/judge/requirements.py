@@ -19,13 +19,13 @@ from pytest_pveha.judge.rules import SINCE
 from pytest_pveha.record.rules import UNNUMBERED
 from pytest_pveha.terms import verdicts
 from pytest_pveha.terms.finding import Finding, in_words, some
-from pytest_pveha.terms.left_out import COVERED
+from pytest_pveha.terms.left_out import COVERED, RULED_OUT
 from pytest_pveha.terms.verdicts import END, GATE
 
 NOT_PROVEN: Final = "not proven"
 NOT_APPLICABLE: Final = "not applicable"
 WARNING: Final = "warning"
-"""The answer if all tests are accepted, and one of them warns."""
+"""The answer if all tests that apply are accepted, and one warns or the site's design rules one out."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -259,7 +259,9 @@ def _answer(
     rows = tuple((test.id, test.verdict) for test in judged.values())
     if requirement.by_any and any(verdict != NOT_APPLICABLE for _, verdict in rows):
         requirement = replace(requirement, tests=())
-    if judged and all(test.verdict == NOT_APPLICABLE for test in judged.values()) and not _absent(requirement, rows):
+    limits = [finding for test in judged.values() for finding in test.findings if finding.code == RULED_OUT.name]
+    applies = limits or any(test.verdict != NOT_APPLICABLE for test in judged.values())
+    if judged and not applies and not _absent(requirement, rows):
         return Answered(requirement.id, requirement.question, NOT_APPLICABLE, next(iter(judged.values())).reason, rows)
     findings = [
         *((test.verdict, f"{_short(test.id)}: {test.reason}") for test in judged.values() if _counts(test.verdict)),
@@ -270,12 +272,13 @@ def _answer(
     ]
     if findings:
         worst = verdicts.worst(verdict for verdict, _ in findings)
-        reason = some([reason for verdict, reason in findings if verdict == worst])
+        known = [limit.text for limit in limits if worst == NOT_PROVEN]
+        reason = some([*known, *(reason for verdict, reason in findings if verdict == worst)])
         lacking = [
             why.code for name, why in left_out.items() if any(is_named(path, name) for path in requirement.tests)
         ]
         return Answered(requirement.id, requirement.question, worst, reason, rows, tuple(sorted(set(lacking))))
-    if warnings := [finding for test in judged.values() for finding in test.findings if not finding.counts]:
+    if warnings := [*limits, *(found for test in judged.values() for found in test.findings if not found.counts)]:
         return Answered(requirement.id, requirement.question, WARNING, in_words(warnings), rows)
     accepted = sum(test.verdict == "accepted" for test in judged.values())
     return Answered(

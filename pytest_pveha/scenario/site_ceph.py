@@ -12,6 +12,7 @@ from pytest_pveha.handles.ceph.daemon import OsdDaemon
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.scenario.ceph import Outlook, osds_on, outlook
+from pytest_pveha.scenario.ruled_out import rule_out
 
 
 class SiteCeph(Ceph):
@@ -59,4 +60,4 @@ def need_data_without(observer: Observer, *lost: Node) -> None:
         return
     if all(outlook(observer, node).told.serves for node in lost):
         names = " and ".join(node.name for node in lost)
-        pytest.skip(f"not applicable: Ceph's pools have the copies to lose one host, and not {names} at the same time")
+        rule_out(f"Ceph's pools have the copies to lose one host, and not {names} at the same time")

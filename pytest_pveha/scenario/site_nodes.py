@@ -17,6 +17,7 @@ from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.observer import READ
+from pytest_pveha.scenario.ruled_out import rule_out
 
 ASK_MONS = 15.0
 """Seconds that ``ceph mon dump`` may take."""
@@ -113,7 +114,7 @@ class SiteNodes(Nodes):
     def bond_members(self, node: Node) -> tuple[Card, ...]:
         """Return every network card of every bond of this node; skip the test if its kernel has no bond.
 
-        It is not proven if a card alone carries a bridge: then the site doesn't outlast the loss of that card.
+        It is ruled out if one NIC alone carries a bridge: then the site doesn't outlast the loss of that NIC.
         """
         cards = bonds.cards(node, self._site.clock.deadline(READ))
         redundant = [name for name, switches in self._site.layout.switches.items() if len(switches) > 1]
@@ -125,23 +126,23 @@ class SiteNodes(Nodes):
             )
         if not cards and (alone := ring_cards.cards_alone(node, self._site.clock.deadline(READ))):
             bridge, card = min(alone.items())
-            pytest.skip(
-                f"not proven: {node.name} has no bond, so if its network card {card} fails, the guests on {bridge} are "
-                f"cut off; add a card on another switch, and make both a bond"
+            rule_out(
+                f"{node.name} has no bond, so if its NIC {card} fails, the guests on {bridge} are cut off; add a NIC "
+                f"on another switch, and make both a bond"
             )
         if not cards:
             pytest.skip(f"not applicable: {node.name} has no bond of the kernel's")
         return cards
 
     def need_links_apart(self) -> None:
-        """Skip the test as not proven if one network card carries every corosync link of a node."""
+        """Skip the test as ruled out if one NIC carries every corosync link of a node."""
         addresses = self._site.cluster.ring_addresses(self._site.clock.deadline(READ))
         for node in self:
             own = addresses.get(node.name, ())
             if len(own) > 1 and (card := ring_cards.only_card(node, own, self._site.clock.deadline(READ))):
-                pytest.skip(
-                    f"not proven: all {len(own)} corosync links of {node.name} go over its network card {card}, so if "
-                    f"it fails, the node loses quorum and resets itself; move a link to another card"
+                rule_out(
+                    f"all {len(own)} corosync links of {node.name} go over its NIC {card}, so if it fails, the node "
+                    f"loses quorum and resets itself; move a link to another NIC"
                 )
 
     @property

@@ -27,6 +27,10 @@ def not_applicable(item: pytest.Item, inventory: InventoryFile) -> str | None:
     Raises:
         pytest.UsageError: a marker ``needs`` or ``roles`` has an unknown argument.
     """
+    return _out_of_scope(item, inventory) or ruled_out(item, inventory)
+
+
+def _out_of_scope(item: pytest.Item, inventory: InventoryFile) -> str | None:
     _refuse_unknown(item)
     if not inventory.model.cluster.proxmox and not any(
         mark.kwargs.get("proxmox") is False for mark in item.iter_markers("needs")
@@ -77,13 +81,27 @@ def _refuse_unknown(item: pytest.Item) -> None:
 
 
 def unprovable(item: pytest.Item, inventory: InventoryFile) -> str | None:
-    """Return which redundancy the site lacks so that it can't pass the test; None if it lacks none.
+    """Return why the site can't survive the loss of one node, if the test needs that; else None.
 
-    Such a test is reported as not proven: without the redundancy, the site doesn't survive what the test would break.
+    Such a test is reported as not proven, because it is what HA is for.
     """
-    needs = {name: wanted for marker in item.iter_markers("needs") for name, wanted in marker.kwargs.items()}
-    if needs.get("losses") == 1 and (short := _short(inventory, 1)):
+    if _needs(item).get("losses") == 1 and (short := _short(inventory, 1)):
         return f"{short}; add a quorum device (`pvecm qdevice setup`) or a node, also to the inventory"
+    return None
+
+
+def _needs(item: pytest.Item) -> dict[str, Any]:
+    return {name: wanted for marker in item.iter_markers("needs") for name, wanted in marker.kwargs.items()}
+
+
+def ruled_out(item: pytest.Item, inventory: InventoryFile) -> str | None:
+    """Return which redundancy the site lacks, if that is the only reason why the test does not apply; else None."""
+    needs = _needs(item)
+    if _out_of_scope(item, inventory):
+        return None
+    if (losses := needs.get("losses", 0)) > 1 and (short := _short(inventory, losses)):
+        nodes = len(inventory.model.nodes)
+        return f"on {nodes} nodes, a failure while another node is down stops the cluster: {short}"
     if not needs.get("second_link"):
         return None
     if (missing := _no_second_link(inventory)) is None and needs.get("switches") and not names_switches(inventory):
@@ -134,8 +152,6 @@ def _missing(item: pytest.Item, needs: dict[str, Any], inventory: InventoryFile)
         inventory.model.replication is not None and inventory.model.replication.manual_failover
     ):
         return "the inventory has no replication with manual_failover"
-    if (losses := needs.get("losses")) is not None and losses > 1 and (short := _short(inventory, losses)):
-        return short
     if needs.get("even") and len(inventory.model.nodes) % 2:
         return f"it needs an even number of nodes, the inventory has {len(inventory.model.nodes)}"
     if (rooms := needs.get("rooms")) is not None and (count := _rooms(inventory)) != rooms:
@@ -204,7 +220,7 @@ def _short(inventory: InventoryFile, losses: int) -> str:
     if left >= quorum:
         return ""
     lost = "one node" if losses == 1 else f"{losses} nodes"
-    return f"of {votes} votes the loss of {lost} leaves {left}, and quorum takes {quorum}: it would not survive"
+    return f"of {votes} votes the loss of {lost} leaves {left}, and quorum takes {quorum}"
 
 
 def _rooms(inventory: InventoryFile) -> int:

@@ -15,7 +15,7 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.events import EVENTS, Event
 from pytest_pveha.scenario.roles import LED
-from pytest_pveha.selection.needs import not_applicable, unprovable, without_means
+from pytest_pveha.selection.needs import not_applicable, ruled_out, unprovable, without_means
 from pytest_pveha.selection.waivers import waives
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Finding
@@ -128,6 +128,11 @@ class SuiteTest:
     def unprovable(self) -> str | None:
         """Which redundancy the site lacks to pass the test; None if it lacks none."""
         return unprovable(self.item, self._inventory)
+
+    @cached_property
+    def ruled_out(self) -> bool:
+        """Whether the test does not apply because the site isn't built to survive its fault."""
+        return ruled_out(self.item, self._inventory) is not None
 
     @cached_property
     def waived(self) -> Finding | None:

@@ -36,6 +36,10 @@ UNPROVABLE: Final = _reason(
     "lacks-redundancy", "{why}", "Add that redundancy and describe it in the inventory, or waive the test"
 )
 NOT_APPLICABLE: Final = _reason("not-applicable", "{why}", "", "not applicable")
+RULED_OUT: Final = _reason(
+    "ruled-out", "{why}", "Add that redundancy if you need it, and describe it in the inventory", "not applicable"
+)
+"""The site isn't built to survive what the test would break. The run's verdict stays; the owner's question warns."""
 WAIVED: Final = _reason(
     "waived", "{why} ({owner}, until {until})", "Remove the cause before the waiver expires, and run the test", "waived"
 )

@@ -1,4 +1,4 @@
-"""Whole runs on sites that can't survive the loss of a network: that is not proven, and all else goes on."""
+"""Whole runs on sites that can't survive the loss of a network: its tests don't apply, and the question says why."""
 
 from __future__ import annotations
 
@@ -19,53 +19,37 @@ def played(blocks: dict[str, Any] | None = None, only: str = LINK, **simulator: 
         return whole_run.run(inventory, here, "-k", only, suites=SUITES)
 
 
-def test_one_card_under_both_links_is_not_proven() -> None:
-    """`links-on-one-card`: the gate is open, and the reason names the card and the remedy."""
+def ruled_out(outcome: Outcome, name: str) -> list[str]:
+    """Assert that the design rules out each case of that test, and return the reasons."""
+    tests = [test for test in outcome.verdict["tests"] if name in test["id"]]
+    found = {(test["verdict"], finding["code"]) for test in tests for finding in test["findings"]}
+    assert found == {("not applicable", "ruled-out")}, outcome.output
+    (question,) = [row for row in outcome.verdict["requirements"] if row["id"] == "network-loss"]
+    assert question["verdict"] != "accepted"
+    assert tests[0]["reason"] in question["reason"]
+    return [test["reason"] for test in tests]
+
+
+def test_one_nic_under_both_links_rules_their_loss_out() -> None:
+    """`links-on-one-card`: the gate is open, and the reason names the node and its NIC."""
     outcome = played(defects=["links-on-one-card"], links=2)
     assert outcome.verdict["gate"]["verdict"] == "accepted", outcome.output
-    tests = [test for test in outcome.verdict["tests"] if LINK in test["id"]]
-    assert [test["verdict"] for test in tests] == ["not proven"] * 2
-    reason = tests[0]["reason"]
-    assert "all 2 corosync links of pve3 go over its network card enp1s0" in reason
-    assert "move a link to another card" in reason
+    assert [("pve3" in why, "enp1s0" in why) for why in ruled_out(outcome, LINK)] == [(True, True)] * 2
 
 
-@pytest.mark.parametrize(
-    "waived", [pytest.param(False, id="counted", marks=pytest.mark.proof), pytest.param(True, id="waived")]
-)
 @pytest.mark.slow
-def test_one_link_is_not_proven_unless_waived(waived: bool) -> None:
-    """The other tests run as ever; a waiver accepts the missing link, and the question stays open."""
+def test_a_site_with_one_link_is_accepted() -> None:
+    """The other tests run as ever, and a waiver that an earlier version needed does no harm."""
     name = f"suites/quorum/test_link_loss.py::{LINK}"
     waiver = {"test": name, "reason": "second link in May", "owner": "ops@example.org", "expires": "2999-01-01"}
-    outcome = played({"waivers": [waiver]} if waived else {}, f"{LINK} or test_one_way_cut and other-1", links=1)
-    tests = {test["id"]: test for test in outcome.verdict["tests"]}
-    link = tests[f"{name}[0]"]
-    assert link["verdict"] == ("waived" if waived else "not proven"), outcome.output
-    assert waived or "corosync has one link" in link["reason"]
-    others = {test["verdict"] for test_id, test in tests.items() if "test_partition" in test_id or test_id == "gate"}
-    assert others <= {"accepted", "not applicable"}, outcome.output
-    assert outcome.exit_code == (0 if waived else 6)
-    (question,) = [row for row in outcome.verdict["requirements"] if row["id"] == "network-loss"]
-    assert question["verdict"] == "not proven"
+    outcome = played({"waivers": [waiver]}, f"{LINK} or test_one_way_cut and other-1", links=1)
+    ruled_out(outcome, LINK)
+    assert outcome.exit_code == 0, outcome.output
 
 
-def test_a_single_network_card_or_an_unknown_switch_is_not_proven() -> None:
-    """A node without a bond loses its guests' network with one card; each reason names the remedy."""
+def test_a_single_nic_or_an_unknown_switch_rules_its_loss_out() -> None:
+    """A node without a bond loses its guests' network with one NIC. Nothing is broken to show that."""
     outcome = played(only="test_switch_loss or test_bond_member and other-1", links=2)
-    reasons = {test["id"].partition("::")[2].partition("[")[0]: test for test in outcome.verdict["tests"]}
-    for name, words in (
-        ("test_bond_member_loss", "has no bond, so if its network card"),
-        ("test_switch_loss", "add `switch` to each corosync network"),
-    ):
-        assert reasons[name]["verdict"] == "not proven", outcome.output
-        assert words in reasons[name]["reason"]
-    assert outcome.exit_code == 6
-
-
-def test_missing_redundancy_gets_a_verdict_without_any_other_test() -> None:
-    """Nothing is broken, and the evidence says what the site lacks."""
-    outcome = played(links=1)
-    assert (outcome.exit_code, outcome.verdict["verdict"]) == (6, "not proven"), outcome.output
-    assert "corosync has one link" in outcome.test("0")["reason"]
+    ruled_out(outcome, "test_bond_member_loss")
+    ruled_out(outcome, "test_switch_loss[")
     assert not [line for line in outcome.journal if line.kind.startswith("fault.")]

@@ -92,6 +92,18 @@ def test_the_worst_counts(verdicts: Sequence[str], answer: str) -> None:
     assert found.reason
 
 
+@pytest.mark.parametrize(
+    ("other", "answer"),
+    [("accepted", "warning"), ("not applicable", "warning"), ("not proven", "not proven"), ("rejected", "rejected")],
+)
+def test_a_question_says_what_the_design_rules_out(other: str, answer: str) -> None:
+    """A test that the site isn't built for never leaves its question accepted."""
+    why = left_out.RULED_OUT(why="one link")
+    found = asked(WHOLE, Had(ONE, "not applicable", findings=(why,)), Had(TWO, other))
+    assert found.verdict == answer
+    assert (why.text in found.reason) == (answer != "rejected")
+
+
 def test_each_named_test_must_have_been_in_the_run() -> None:
     """One of two is not enough, whatever the other would have said; nor is one of which a part was left out."""
     assert asked(BOTH, Had(ONE, "accepted")).verdict == "not proven"

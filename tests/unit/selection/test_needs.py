@@ -8,7 +8,7 @@ from typing import Any, cast
 import pytest
 
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.selection.needs import not_applicable, unprovable
+from pytest_pveha.selection.needs import not_applicable, ruled_out, unprovable
 
 
 def inventory(nodes: int, algorithm: str | None) -> InventoryFile:
@@ -32,6 +32,8 @@ def test_a_loss_that_quorum_does_not_outlive(nodes: int, algorithm: str | None, 
     """The votes are counted, and the sum is told."""
     why = not_applicable(item(losses=2), inventory(nodes, algorithm))
     assert why is not None
+    assert why == ruled_out(item(losses=2), inventory(nodes, algorithm))
+    assert ruled_out(item(losses=2, nodes=9), inventory(nodes, algorithm)) is None
     assert f"the loss of 2 nodes leaves {left}, and quorum takes {quorum}" in why
 
 
@@ -67,23 +69,23 @@ def networked(networks: dict[str, Any]) -> InventoryFile:
         ([("sw-1",), ()], ""),
     ],
 )
-def test_missing_redundancy_is_no_matter_of_scope(switches: list[tuple[str, ...]], why: str) -> None:
-    """A cluster that its one link or switch takes down doesn't survive the loss of networks: that isn't proven."""
+def test_missing_redundancy_rules_a_test_out(switches: list[tuple[str, ...]], why: str) -> None:
+    """A cluster that its one link or switch takes down doesn't survive the loss of networks, and no test tries."""
     networks = {f"corosync{number}": SimpleNamespace(switch=names) for number, names in enumerate(switches)}
     site = networked(networks)
-    assert not_applicable(item(second_link=True), site) is None
-    assert (unprovable(item(second_link=True), site) or "").startswith(why)
-    assert (unprovable(item(second_link=True), site) is None) == (not why)
-    assert unprovable(item(links=2), site) is None  # what a user's suite needs stays a matter of scope
+    assert not_applicable(item(second_link=True), site) == ruled_out(item(second_link=True), site)
+    assert (ruled_out(item(second_link=True), site) or "").startswith(why)
+    assert (ruled_out(item(second_link=True), site) is None) == (not why)
+    assert ruled_out(item(links=2), site) is None  # what a user's suite needs stays a matter of scope
 
 
 def test_unknown_switches_are_no_redundancy() -> None:
     """If no switch is named, one may carry all. If each network has two, there is no single one to lose."""
     needs = item(switches=True, second_link=True)
-    for names, missing, unproven in (((), False, True), (("sw-1", "sw-2"), True, False)):
+    for names, unknown in (((), True), (("sw-1", "sw-2"), False)):
         site = networked({f"corosync{link}": SimpleNamespace(switch=names) for link in (0, 1)})
-        assert (not_applicable(needs, site) is not None) == missing
-        assert ("the inventory names no switch" in (unprovable(needs, site) or "")) == unproven
+        assert not_applicable(needs, site) is not None
+        assert (ruled_out(needs, site) is not None) == unknown
         assert not_applicable(item(switches=True), site) is not None  # in a user's suite it stays a matter of scope
 
 
