@@ -12,7 +12,7 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.scenario.site_ceph import SiteCeph
 from pytest_pveha.scenario.site_guests import SiteGuests
 from pytest_pveha.scenario.site_nodes import SiteNodes
-from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.finding import Finding, carried_by
 from pytest_pveha.terms.left_out import NOT_APPLICABLE
 
 Precondition = Callable[[Observer, str], object]
@@ -55,6 +55,8 @@ def skip_of(observer: Observer, test: str, target: str) -> Finding | None:
         if test in PRECONDITIONS:
             PRECONDITIONS[test](observer, target)
     except pytest.skip.Exception as skip:
+        if carried := carried_by(skip):
+            return carried[0]
         verdict, _, why = str(skip).partition(": ")  # as the judge reads it
         return NOT_APPLICABLE(why=why) if verdict == NOT_APPLICABLE.verdict else SKIPPED(message=why)
     except SiteError:  # the readiness checks say why

@@ -21,7 +21,7 @@ from pytest_pveha.observe.observer import READ
 from pytest_pveha.scenario.guest_homes import homes_of
 from pytest_pveha.scenario.objectives import Objective, Objectives
 
-DEFAULT, MIGRATE = "conditional", "migrate"
+MIGRATE = "migrate"
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,8 +59,7 @@ class Policy:
 
 def policy_name(site: Site) -> str:
     """Read the site's shutdown policy."""
-    option = site.cluster.options(site.clock.deadline(READ), "ha").get("ha", {})
-    return option.get("shutdown_policy", DEFAULT) if isinstance(option, dict) else DEFAULT
+    return site.cluster.ha_options(site.clock.deadline(READ))["shutdown_policy"]
 
 
 def policy_of(

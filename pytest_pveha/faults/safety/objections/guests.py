@@ -7,10 +7,11 @@ from functools import cached_property
 
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.objections.codes import Cause, Objections, objection
-from pytest_pveha.faults.safety.objections.survey import MEMORY_SHARE, Survey
+from pytest_pveha.faults.safety.objections.survey import Survey
 from pytest_pveha.faults.safety.objections.words import gib
 from pytest_pveha.handles import replication
 from pytest_pveha.handles.access import HOW
+from pytest_pveha.handles.capacity import MEMORY_SHARE, unplaced
 from pytest_pveha.handles.cluster import GuestRow
 from pytest_pveha.handles.node import PROCESSES
 from pytest_pveha.terms.finding import Finding, literal
@@ -43,8 +44,7 @@ class GuestSurvey(Survey):
     @cached_property
     def moving(self) -> frozenset[str]:
         """Guests that HA starts elsewhere when their node is lost."""
-        resources = self.ha_rules.resources
-        return frozenset(sid for sid, row in resources.items() if row.get("state", "started") in ("started", "enabled"))
+        return self.ha_rules.recovered()
 
     @cached_property
     def candidates(self) -> Mapping[str, frozenset[str]]:
@@ -136,19 +136,17 @@ def memory(survey: GuestSurvey, reach: Reach) -> Objections:
     fallen = [guest for guest in hit(survey.guests, reach) if guest.sid in survey.moving]
     moving = {guest.sid: guest for guest in (*fallen, *evacuated(survey, reach))}
     by_rules = not reach.guests.moved_by_operator
-    for guest in sorted(moving.values(), key=lambda guest: (-guest.memory, guest.sid)):
-        allowed = survey.candidates.get(guest.sid) if by_rules else None
-        open_to = [node for node in room if allowed is None or node in allowed]
-        if by_rules and guest.sid in survey.unplaceable:
-            yield RULE_UNKNOWN(guest.sid, survey.unplaceable[guest.sid])
-        elif not open_to:
-            yield NO_NODE(guest.sid, node=guest.node, survivors=list(room))
-        elif guest.memory > room[best := max(open_to, key=lambda node: room[node])]:
-            left = ", ".join(f"{node} {gib(room[node])}" for node in open_to)
-            figures = f"it needs {gib(guest.memory)}; left of {MEMORY_SHARE:.0%} of each node's memory: {left}"
-            yield NO_MEMORY(guest.sid, figures, node=guest.node, needs=guest.memory, free=room[best])
-        else:
-            room[best] -= guest.memory
+    untold = sorted(moving.keys() & survey.unplaceable.keys()) if by_rules else []
+    yield from (RULE_UNKNOWN(sid, survey.unplaceable[sid]) for sid in untold)
+    sizes = {sid: guest.memory for sid, guest in moving.items() if sid not in untold}
+    for over in unplaced(sizes, room, survey.candidates if by_rules else None):
+        home = moving[over.sid].node
+        if not over.left:
+            yield NO_NODE(over.sid, node=home, survivors=list(room))
+            continue
+        left = ", ".join(f"{node} {gib(size)}" for node, size in over.left.items())
+        figures = f"it needs {gib(over.size)}; left of {MEMORY_SHARE:.0%} of each node's memory: {left}"
+        yield NO_MEMORY(over.sid, figures, node=home, needs=over.size, free=max(over.left.values()))
 
 
 NO_REPLICA = objection(

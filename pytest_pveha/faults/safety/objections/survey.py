@@ -11,6 +11,7 @@ from typing import TypeVar
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Reach
+from pytest_pveha.handles import capacity
 from pytest_pveha.handles.cluster import GuestRow, Membership, Rules
 from pytest_pveha.handles.node import ADDRESSES, PROCESSES, VOTES, WAY, Node
 from pytest_pveha.handles.shell_reading import Answers, Reading, printed
@@ -18,9 +19,6 @@ from pytest_pveha.observe.observer import READ, Observer
 from pytest_pveha.terms.finding import Finding
 
 T = TypeVar("T")
-
-MEMORY_SHARE = 0.9
-"""Share of a node's memory that guests may use after a fault: the hypervisor needs the rest."""
 
 CONFIG = printed("cat", "/etc/corosync/corosync.conf")
 
@@ -83,8 +81,7 @@ class Survey:
     @cached_property
     def free_memory(self) -> Mapping[str, int]:
         """Bytes that each node could still give to guests."""
-        memory = self.site.cluster.memory(self.deadline()) if self.proxmox else {}
-        return {node: max(0, round(total * MEMORY_SHARE) - used) for node, (total, used) in memory.items()}
+        return capacity.free_memory(self.site.cluster.memory(self.deadline())) if self.proxmox else {}
 
     def members(self) -> list[Node]:
         """Return the nodes that are members."""
