@@ -104,7 +104,8 @@ def test_the_table_knows_what_is_said_on_site_alone() -> None:
         item.name
         for item in functions
         for text in ast.walk(item)
-        if isinstance(text, ast.Constant) and str(text.value).startswith("not applicable: ")
+        if (isinstance(text, ast.Constant) and str(text.value).startswith("not applicable: "))
+        or (isinstance(text, ast.Name) and text.id == "rule_out")
     }
     assert saying == SAID_ON_SITE.keys()
 

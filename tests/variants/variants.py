@@ -54,6 +54,8 @@ SAID_ON_SITE = {
     "on": "guests are on some nodes",
     "idle": "guests are on some nodes",
     "bond_members": "bonds",
+    "need_links_apart": "links",
+    "_made": "the blocks that a readiness check reads",
     "other_node_for": "rules",
     "max_workers": "a full host",
     "osds_of": "ceph",
@@ -169,14 +171,14 @@ class Variant:
         """The verdicts that the test, ``suites/…::name[role]``, may have here."""
         plain = test.removeprefix("suites/").partition("[")[0]
         if plain.startswith("quorum/test_link_loss.py") and self.simulator.get("links", 1) < 2:
-            return frozenset({"not proven"})
+            return frozenset({"not applicable"})
         if plain.startswith("quorum/test_bond_member.py") and not self.simulator.get("bonds"):
-            return frozenset({"not proven"})
+            return frozenset({"not applicable"})
         if "networks" not in self.blocks and (
             plain.endswith("::test_switch_loss")
             or (plain.endswith("::test_switch_pulled") and self.simulator.get("operator"))
         ):
-            return frozenset({"not proven"})
+            return frozenset({"not applicable"})
         if {plain, plain.partition("::")[0]} & self.lacks:
             return frozenset({"not applicable"})
         may = self.may
