@@ -271,7 +271,12 @@ def _causes(tests: Iterable[Mapping[str, Any]], verdict: str, names: Mapping[str
     causes = []
     for group in groups.values():
         shown = _worst([found for test, first in group for found in test["findings"] if _same(found, first)])
+        subjects = {
+            found["subject"] for test, _ in group for found in test["findings"] if found["code"] == shown["code"]
+        }
+        others = sorted(subjects - {shown["subject"], ""})
         text = words.short(words.named(words.told(shown), names, with_ids=False), 240)
+        text += words.named(f" (also {words.short(', '.join(others), 60)})", names, with_ids=False) if others else ""
         scenarios = tuple(dict.fromkeys(words.scenario(test["id"]) for test, _ in group))
         causes.append(Cause(text, len(group), scenarios, shown["remedy"] or _LOOK_IT_UP))
     return sorted(causes, key=lambda cause: -cause.tests)

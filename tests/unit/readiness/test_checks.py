@@ -73,7 +73,7 @@ def asked_by_suites() -> Iterator[Check]:
                 yield each
             for mark in getattr(each, "pytestmark", ()):
                 if mark.name == "parametrize":
-                    yield from mark.args[1]
+                    yield from (getattr(case, "values", [case])[0] for case in mark.args[1])
 
 
 def test_a_suite_asks_every_check() -> None:

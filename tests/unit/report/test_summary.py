@@ -81,7 +81,9 @@ def test_a_rejected_run_names_the_worst_miss() -> None:
     """The cause is the worst finding of the measure that failed first, with the guest's name and its own remedy."""
     verdict, _, environment = samples.run(rejected=True)
     lost = verdict["tests"][2]["findings"][1]
-    assert summary(verdict).sentence == f"1 of 2 tests failed: {lost['headline'].replace('vm:105', 'mail')}."
+    assert (
+        summary(verdict).sentence == f"1 of 2 tests failed: {lost['headline'].replace('vm:105', 'mail')} (also web-2)."
+    )
     assert summary(verdict).failed[0].todo == MEASURES["recovery_time"].remedy
     assert f"{lost['remedy']}." in [finding.remedy for finding in findings(verdict, environment)]
 
