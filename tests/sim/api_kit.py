@@ -6,11 +6,12 @@ from types import SimpleNamespace
 from typing import Any, cast
 from urllib.parse import unquote
 
-from pytest_pveha.clock import LiveClock
+from fake_site import ManualClock, fake_observer, state
+
+from pytest_pveha.clock import SECOND, Instant, LiveClock
 from pytest_pveha.errors import AuthRefused, ProtocolError
 from pytest_pveha.handles.backups import Backups
-from pytest_pveha.handles.cluster import Cluster
-from pytest_pveha.handles.guest import Guest, Guests
+from pytest_pveha.handles.guest import Guest
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.storage import Backup, Restore
 from pytest_pveha.observe.observer import Observer
@@ -57,19 +58,14 @@ class PlayedApi:
         return Reply(told.data if isinstance(told, Listing) else told, "pve1", asked, CLOCK.now())
 
 
-def observer_of(world: World, *guests: Guest, storage: str = "local-lvm") -> Observer:
-    """An observer of that site; what needs SSH is not there."""
+def observer_of(world: World, *guests: Guest, storage: str = "local-lvm", **more: Any) -> Observer:
+    """Return an observer of that site, without SSH. ``more`` is for ``fake_observer``."""
     api = cast("PveApi", PlayedApi(world))
     block = Backup(storage="pbs1", restore=Restore(ids=(9000, 9009), storage=storage))
-    site = SimpleNamespace(
-        clock=SimpleNamespace(now=lambda: SimpleNamespace(utc=world.utc() * 1e9), deadline=CLOCK.deadline),
-        cluster=Cluster(api),
-        guests=Guests(guests),
-        nodes=SimpleNamespace(names=tuple(world.nodes)),
-        backups=Backups(api, block),
-        pbs=None,
+    clock = state(ManualClock(), now=lambda: Instant(world.timeline.now, round(world.utc() * SECOND)))
+    return fake_observer(
+        **{"api": api, "clock": clock, "guests": guests, "nodes": world.nodes, "backups": Backups(api, block), **more}
     )
-    return cast("Observer", SimpleNamespace(site=site))
 
 
 def said_against(observer: Observer) -> list[str]:

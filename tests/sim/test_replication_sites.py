@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from itertools import groupby
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
 import whole_run
+from api_kit import observer_of
+from fake_site import fake_node, fake_observer, manager, membership
 from whole_run import ROOT
 
-from pytest_pveha.clock import SECOND, Instant
 from pytest_pveha.handles.cluster import Rules
 from pytest_pveha.handles.guest import Guests
 from pytest_pveha.handles.node import ClockOffset
@@ -19,7 +19,7 @@ from pytest_pveha.handles.replication import ReplicaSnapshot, Replication
 from pytest_pveha.observe.replication import synced
 from pytest_pveha.readiness.checks import CHECKS
 from pytest_pveha.scenario.replicated_guests import replicas_on
-from tests.sim.api_kit import CLOCK, FIRST, PlayedApi
+from tests.sim.api_kit import FIRST, PlayedApi
 from tests.sim.servers_kit import PlayingGate, small_site, told
 
 SITES = Path(__file__).parent / "sites"
@@ -71,17 +71,14 @@ def test_readiness_compares_schedule_and_rpo(schedules: tuple[str, ...], allowed
         )
     )
     rule = {"type": "node-affinity", "resources": "vm:101", "nodes": allowed, "strict": "1" if allowed else "0"}
-    site = SimpleNamespace(
-        clock=CLOCK,
-        cluster=SimpleNamespace(ha_rules=lambda deadline: Rules({"r": rule}, None, {"vm:101": {}})),
-        guests=Guests([FIRST]),
-        nodes=SimpleNamespace(names=("pve1", "pve2", "pve3")),
+    observer = fake_observer(
+        cluster=dict(ha_rules=Rules({"r": rule}, None, {"vm:101": {}})),
+        guests=[FIRST],
+        nodes=("pve1", "pve2", "pve3"),
         replication=Replication(api),
         replica_age=3600.0,
         replica_rpo={"vm:101": rpo},
     )
-    view = SimpleNamespace(manager=SimpleNamespace(services={"vm:101": SimpleNamespace(node="pve1")}))
-    observer: Any = SimpleNamespace(site=site, look=lambda: view)
     (check,) = (check for check in CHECKS if check.name == "replica-rpo")
     assert check.ask(observer).verdict == verdict
 
@@ -96,22 +93,15 @@ def test_rare_jobs_are_triggered_once_and_each_replica_has_its_own_time() -> Non
     )
     gate, typed = PlayingGate(world), []
 
-    def act(deadline: object, *words: str) -> str:
+    def act(*words: str) -> str:
         typed.append(words[-1])
         return told(gate, " ".join(words))
 
-    def now() -> Instant:
-        return Instant(world.timeline.now, round(world.utc() * SECOND))
-
-    node = SimpleNamespace(name="pve1", act=act, clock_offset=lambda deadline: ClockOffset(0.0, 0.0))
-    api: Any = PlayedApi(world)
-    site: Any = SimpleNamespace(
-        clock=SimpleNamespace(now=now, deadline=CLOCK.deadline), nodes={"pve1": node}, replication=Replication(api)
-    )
-    view = SimpleNamespace(manager=SimpleNamespace(services={"vm:101": SimpleNamespace(node="pve1")}))
-    observer: Any = SimpleNamespace(site=site, look=lambda: view)
+    node = fake_node("pve1", act=act, clock_offset=ClockOffset(0.0, 0.0))
+    cluster = dict(membership=membership(*world.nodes), manager=manager({"vm:101": "started"}, on=world.nodes))
+    observer = observer_of(world, FIRST, nodes=[node], cluster=cluster)
     gate.play(70)
-    replicas = replicas_on(site, Guests([FIRST]), site.nodes.values())
+    replicas = replicas_on(observer.site, Guests([FIRST]), [node])
     condition, verdicts = synced(replicas, trigger=True), []
     for _ in range(20):
         verdicts.append(condition.ask(observer).verdict)

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import asdict
-from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
+from fake_site import fake_api, reply
 
 from pytest_pveha.errors import PreflightRefused, ProtocolError
 from pytest_pveha.faults.backup_restore import GuestRestored, chosen, planned
 from pytest_pveha.faults.catalogue import from_plan
 from pytest_pveha.handles.backups import Backups
 from pytest_pveha.handles.guest import Guest
-from pytest_pveha.handles.node import ClockOffset
+from pytest_pveha.handles.node import ClockOffset, Processes
 from pytest_pveha.handles.replication import Replication
 from pytest_pveha.handles.restored_guests import RestoredGuests
 from pytest_pveha.handles.shell import quote
@@ -61,8 +61,9 @@ class Node:
         if (done := shell(self._gate, quote(*words), self.name)).status:
             raise ProtocolError(done.err)
 
-    def processes(self, deadline: object) -> SimpleNamespace:
-        return SimpleNamespace(ages={one.sid for one in self._gate.world.guests.values() if self.name in one.processes})
+    def processes(self, deadline: object) -> Processes:
+        ages = {one.sid: 1 for one in self._gate.world.guests.values() if self.name in one.processes}
+        return Processes(ages, "a boot", CLOCK.now(), CLOCK.now())
 
     def clock_offset(self, deadline: object) -> ClockOffset:
         return ClockOffset(0.0, 0.1)
@@ -258,7 +259,7 @@ def test_vzdump_files_are_backups() -> None:
         {**row, "volid": name.format(54), "ctime": 1798292874},
         {**row, "volid": "backup:backup/vzdump-lxc-105-before-upgrade.tar.zst", "ctime": 1798299999},
     ]
-    api = SimpleNamespace(get=lambda path, **_: Reply(rows, "pve1", CLOCK.now(), CLOCK.now()))
+    api = fake_api(get=reply(rows))
     found = Backups(cast("PveApi", api), Backup(storage="backup")).every("pve1", CLOCK.deadline(5))
     assert [(backup.sid, backup.volume) for backup in found] == [("ct:105", name.format(end)) for end in (54, 38)]
 

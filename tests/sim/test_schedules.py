@@ -9,6 +9,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
+from fake_site import fake_api, reply
 
 from pytest_pveha.describe.draft import Draft
 from pytest_pveha.describe.source import Source
@@ -63,7 +64,7 @@ class Summer(PlayedApi):
         if "starttime" in params:
             params["starttime"] += offset(params["starttime"] + DAY * 60)
         runs = [row["timestamp"] for row in super().get(path, deadline=deadline, **params).value]
-        return SimpleNamespace(value=[{"timestamp": run - offset(run)} for run in runs])
+        return reply([{"timestamp": run - offset(run)} for run in runs])
 
 
 @pytest.mark.parametrize(("schedule", "longest"), [("daily", DAY), ("mon..fri 2,22:30", 52 * HOUR)])
@@ -74,7 +75,7 @@ def test_the_time_zone_makes_no_difference(schedule: str, longest: float) -> Non
 @pytest.mark.parametrize("runs", [[], [{"timestamp": 5}] * 100, [{"utc": "soon"}], None])
 def test_a_useless_reply_is_no_interval(runs: object) -> None:
     with pytest.raises(ProtocolError):
-        minutes("*/15", SimpleNamespace(get=lambda path, **_: SimpleNamespace(value=runs)))
+        minutes("*/15", fake_api(get=reply(runs)))
 
 
 @pytest.mark.parametrize(("schedule", "max_age"), [("*/2:00", "240 min"), ("*/30", "60 min"), ("2020-1-1", None)])

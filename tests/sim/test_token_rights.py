@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from types import SimpleNamespace
-from typing import cast
 
 import pytest
+from fake_site import fake_node, manager, membership
 
 from pytest_pveha.errors import AuthRefused
 from pytest_pveha.faults.restore_allowed import not_restorable
 from pytest_pveha.handles.guest import Guest
-from pytest_pveha.handles.replication import Replication
+from pytest_pveha.handles.node import ClockOffset
 from pytest_pveha.observe.answer import Answer
 from pytest_pveha.observe.condition import ask
 from pytest_pveha.observe.observer import Observer
@@ -19,8 +18,7 @@ from pytest_pveha.readiness.backups import verified
 from pytest_pveha.readiness.checks import checks_about
 from pytest_pveha.readiness.storage import replicas
 from pytest_pveha.sim.world.access import privileges
-from pytest_pveha.wire.pve_api import PveApi
-from tests.sim.api_kit import CLOCK, FIRST, THIRD, PlayedApi, observer_of, said_against
+from tests.sim.api_kit import CLOCK, FIRST, THIRD, observer_of, said_against
 from tests.sim.servers_kit import PlayingGate, small_site
 
 EVERYTHING = sorted(privileges("9.1.9"))
@@ -167,10 +165,11 @@ def _replicated(held: list[str]) -> Observer:
         token_acl=[["/", EVERYTHING], ["/vms/101", held]],
     )
     PlayingGate(world).play(3600)
-    observer = observer_of(world, FIRST)
-    node = SimpleNamespace(name="pve1", clock_offset=lambda deadline: SimpleNamespace(offset=0.0))
-    more = {"replica_age": 3600.0, "replicated": frozenset({"vm:101"}), "nodes": {"pve1": node}}
-    vars(observer.site).update(replication=Replication(cast("PveApi", PlayedApi(world))), **more)
-    manager = SimpleNamespace(services={"vm:101": SimpleNamespace(node="pve1")})
-    vars(observer).update(look=lambda: SimpleNamespace(manager=manager))
-    return observer
+    return observer_of(
+        world,
+        FIRST,
+        nodes=[fake_node("pve1", clock_offset=ClockOffset(0.0, 0.0))],
+        cluster=dict(membership=membership(*world.nodes), manager=manager({"vm:101": "started"}, on=world.nodes)),
+        replica_age=3600.0,
+        replicated=frozenset({"vm:101"}),
+    )

@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-from typing import cast
-
 import pytest
+from fake_site import fake, fake_observer
 
 from pytest_pveha.cli.asking_backups import _usage
-from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import AuthRefused
 from pytest_pveha.handles.pbs import Pbs
-from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.backups import server_agrees
 
 GIB = 2**30
@@ -27,26 +23,20 @@ GIB = 2**30
 )
 def test_room_that_is_not_shown_is_not_room(total: int, used: int, verdict: str, said: str) -> None:
     """With Datastore.Read alone all figures are 0 (proxmox-backup 3.2.4, src/api2/admin/datastore.rs, status)."""
-    pbs = cast("Pbs", SimpleNamespace(datastore="main", usage=lambda deadline: (total * GIB, used * GIB)))
-    answer = _usage(cast("Observer", SimpleNamespace(site=SimpleNamespace(clock=LiveClock()))), pbs)
+    answer = _usage(fake_observer(), fake(Pbs, datastore="main", usage=(total * GIB, used * GIB)))
     assert answer.verdict == verdict
     assert said in answer.saw
 
 
 def test_a_datastore_that_is_refused_may_not_be_there() -> None:
     """The server asks for the privilege first, so that nobody learns what there is (same file)."""
-
-    def usage(deadline: object) -> tuple[int, int]:
-        raise AuthRefused("the backup server refused it: permission check failed.")
-
-    pbs = cast("Pbs", SimpleNamespace(datastore="mian", usage=usage))
-    answer = _usage(cast("Observer", SimpleNamespace(site=SimpleNamespace(clock=LiveClock()))), pbs)
+    pbs = fake(Pbs, datastore="mian", usage=AuthRefused("the backup server refused it: permission check failed."))
+    answer = _usage(fake_observer(), pbs)
     assert (answer.verdict, "datastore list" in answer.saw) == ("no", True)
 
 
 def test_backups_that_are_not_shown_are_not_missing() -> None:
     """Without Datastore.Audit the server lists our token's own alone (same file, list_snapshots)."""
-    pbs = SimpleNamespace(rights=lambda deadline: frozenset({"Datastore.Backup"}), snapshots=lambda deadline: ())
-    answer = server_agrees.ask(cast("Observer", SimpleNamespace(site=SimpleNamespace(clock=LiveClock(), pbs=pbs))))
+    answer = server_agrees.ask(fake_observer(pbs=dict(rights=frozenset({"Datastore.Backup"}), snapshots=())))
     assert answer.verdict == "cant_tell"
     assert "only the token's own backups" in answer.saw

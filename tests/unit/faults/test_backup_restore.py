@@ -1,17 +1,17 @@
-"""A copy of a guest: what is refused, what keeps it apart, what is ours to take away, and what a node is told to do."""
+"""A restored guest: when it is refused, how it is isolated, what healing removes, and its dead-man."""
 
 from __future__ import annotations
 
+import inspect
 from dataclasses import dataclass, field, replace
-from types import SimpleNamespace
-from typing import Any, cast
 
 import pytest
+from fake_site import NOW, fake_node, fake_observer
 
-from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PreflightRefused, Unreachable
 from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.handles.isolation import addresses, hazards, isolated, open_links
+from pytest_pveha.handles.node import Processes
 from pytest_pveha.handles.restored_guests import Created, TaskState, dead_man
 from pytest_pveha.observe.observer import Observer
 
@@ -46,44 +46,40 @@ class Copies:
     silent: bool = False
     told: list[str] = field(default_factory=list)
 
-    def settings(self, *_: Any) -> dict[str, str] | None:
+    def settings(self) -> dict[str, str] | None:
         if self.silent:
             raise Unreachable("no API endpoint answered")
         return self.there
 
-    def restores(self, *_: Any, user: str) -> tuple[TaskState, ...]:
+    def restores(self) -> tuple[TaskState, ...]:
         return self.tasks
 
-    def free(self, *_: Any) -> bool:
+    def free(self) -> bool:
         return self.number_free
 
-    def created(self, *_: Any) -> Created:
+    def created(self) -> Created:
         return Created(frozenset({"lvm:vm-9000-disk-0"}), attached=True)
 
-    def stop_task(self, *_: Any) -> None:
+    def stop_task(self) -> None:
         self.told.append("stop task")
         self.tasks = tuple(replace(task, ended="interrupted by signal") for task in self.tasks)
 
-    def unlock(self, *_: Any) -> None:
+    def unlock(self) -> None:
         self.told.append("unlock")
         assert self.there is not None
         self.there = {key: value for key, value in self.there.items() if key != "lock"}
 
-    def destroy(self, *_: Any) -> None:
+    def destroy(self) -> str:
         self.told.append("destroy")
         self.there = None
+        return "UPID:n1:2"
 
 
 def observer(copies: Copies, disks: dict[str, int] | None = None) -> Observer:
-    """Eyes on a site of one node, on which no guest runs."""
-    clock = LiveClock()
-    node = SimpleNamespace(processes=lambda deadline: SimpleNamespace(ages={}))
-    backups = SimpleNamespace(disks=lambda *_: disks or {})
-    quick = SimpleNamespace(deadline=clock.deadline, sleep=lambda seconds: None)
-    return cast(
-        "Observer",
-        SimpleNamespace(site=SimpleNamespace(clock=quick, copies=copies, backups=backups, nodes={"n1": node})),
-    )
+    """Return an observer of one node, on which no guest runs."""
+    answers = {name: method for name, method in inspect.getmembers(copies, inspect.ismethod) if name[0] != "_"}
+    node = fake_node(processes=Processes({}, "a boot", NOW, NOW))
+    return fake_observer(nodes=[node], copies=answers, backups=dict(disks=disks or {}))
 
 
 @pytest.mark.parametrize(

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
-from typing import Any, cast
-
 import pytest
+from fake_site import fake_node, fake_observer, state
 
-from pytest_pveha.clock import Deadline, LiveClock
 from pytest_pveha.errors import PreflightRefused, ProtocolError
 from pytest_pveha.faults.bonds import BondMemberLoss
 from pytest_pveha.observe.observer import Observer
@@ -21,51 +18,20 @@ IN_USE = AGREED.replace("MII Status: down", "MII Status: up").replace("Aggregato
 IN_USE = IN_USE.replace("port state: 71", "port state: 63")
 
 
-@dataclass
-class Node:
-    """A node with that text in /proc/net/bonding/bond0."""
-
-    text: str
-    name: str = "n1"
-    typed: list[str] = field(default_factory=list)
-
-    def command(self, deadline: Deadline, *words: str) -> str:
-        if not self.text:
-            raise ProtocolError("cat: No such file or directory")
-        return self.text
-
-    def act(self, deadline: Deadline, *words: str) -> str:
-        self.typed.append(" ".join(words))
-        return ""
-
-
-class Eyes:
-    """An observer of one node."""
-
-    def __init__(self, text: str) -> None:
-        self.node = Node(text)
-        self.clock = LiveClock()
-        self.nodes = {"n1": self.node}
-
-    @property
-    def site(self) -> Any:
-        return self
-
-    def look(self) -> None: ...
-
-
-def eyes(text: str) -> Observer:
-    return cast("Observer", Eyes(text))
+def observer(text: str) -> Observer:
+    """Return an observer of a node with that text in /proc/net/bonding/bond0."""
+    return fake_observer(nodes=[fake_node(command=text or ProtocolError("cat: No such file or directory"))])
 
 
 @pytest.mark.parametrize("text", [BOTH, IN_USE])
 def test_where_another_carries_it_may_be_lost(text: str) -> None:
     """In either mode: set down, and set up."""
-    seen = cast("Any", eyes(text))
+    seen, typed = observer(text), []
+    state(seen.site.nodes["n1"], act=lambda *words: typed.append(" ".join(words)) or "")
     LOSS.preflight(seen)
     LOSS.inject(seen)
     LOSS.heal(seen)
-    assert seen.node.typed == ["ip link set dev eno1 down", "ip link set dev eno1 up"]
+    assert typed == ["ip link set dev eno1 down", "ip link set dev eno1 up"]
 
 
 @pytest.mark.parametrize(
@@ -81,25 +47,27 @@ def test_where_another_carries_it_may_be_lost(text: str) -> None:
 def test_what_could_not_be_missed_is_not_broken(text: str, told: str) -> None:
     """No second card, none that is in use, no watch over them, none to lose, or nobody at the other end."""
     with pytest.raises(PreflightRefused, match=told):
-        LOSS.preflight(eyes(text))
+        LOSS.preflight(observer(text))
 
 
 @pytest.mark.parametrize("text", ["", BOTH.replace("eno1", "eno7")])
 def test_what_cannot_be_read_is_not_touched(text: str) -> None:
     """No such bond, or no such member."""
     with pytest.raises(PreflightRefused, match="bond0 of n1 is not touched: "):
-        LOSS.preflight(eyes(text))
+        LOSS.preflight(observer(text))
 
 
 def test_the_bond_itself_is_asked() -> None:
     """It bit when the bond leaves the member out, and is healed when it is in use again."""
-    assert LOSS.took_effect(eyes(BOTH)).verdict == "no"
+    assert LOSS.took_effect(observer(BOTH)).verdict == "no"
     lost = BOTH.replace("Slave Interface: eno1\nMII Status: up", "Slave Interface: eno1\nMII Status: down")
-    assert LOSS.took_effect(eyes(lost)).saw == "bond0 of n1 goes on without eno1, over eno2"
-    assert LOSS.healed(eyes(lost)).verdict == "no"
-    assert LOSS.healed(eyes(BOTH)).verdict == "yes"
-    assert LOSS.healed(eyes(IN_USE)).verdict == "yes"
-    assert LOSS.healed(eyes(IN_USE.replace("port state: 63", "port state: 7"))).verdict == "no", "nobody has agreed yet"
+    assert LOSS.took_effect(observer(lost)).saw == "bond0 of n1 goes on without eno1, over eno2"
+    assert LOSS.healed(observer(lost)).verdict == "no"
+    assert LOSS.healed(observer(BOTH)).verdict == "yes"
+    assert LOSS.healed(observer(IN_USE)).verdict == "yes"
+    assert LOSS.healed(observer(IN_USE.replace("port state: 63", "port state: 7"))).verdict == "no", (
+        "nobody has agreed yet"
+    )
     apart = AGREED.replace("MII Status: down", "MII Status: up")
-    assert LOSS.healed(eyes(apart)).saw == "eno1 is up and not yet in use: its partner has not agreed"
-    assert LOSS.healed(eyes("")).verdict == "cant_tell"
+    assert LOSS.healed(observer(apart)).saw == "eno1 is up and not yet in use: its partner has not agreed"
+    assert LOSS.healed(observer("")).verdict == "cant_tell"

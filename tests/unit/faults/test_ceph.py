@@ -5,25 +5,22 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
-from dataclasses import MISSING, fields
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
+from fake_site import fake_node, fake_observer, printed
 
-from pytest_pveha.clock import Clock, LiveClock
+from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PreflightRefused, Unreachable
 from pytest_pveha.faults.ceph import CephNetworkCut, NooutSet, OsdKilled, OsdLost
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.verbs import Faults, FaultScenario
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ceph.daemon import OsdDaemon
-from pytest_pveha.handles.guest import Nodes
-from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.wire.ssh import CommandResult, Ssh
+from pytest_pveha.wire.ssh import CommandResult
 
 RECORDED: dict[str, Any] = json.loads((Path(__file__).parents[1] / "recorded" / "ceph-16.2.15.json").read_text("utf-8"))
 DUMP = json.dumps(RECORDED["whole"]["osd dump"])
@@ -38,37 +35,17 @@ ANSWERED = f"{PING}64 bytes from 10.77.6.31: icmp_seq=2 ttl=64 time=0.2 ms\n\n3 
 SILENT = f"{PING}\n3 packets transmitted, 0 received, 100% packet loss, time 400ms\n\n"
 
 
-class Shell:
-    """A node's shell: the first pattern that the command has says what it answers; None: nobody answers."""
-
-    def __init__(self, answers: Mapping[str, str | None]) -> None:
-        self._answers = answers
-
-    def run(self, command: str, **_: Any) -> CommandResult:
-        now = CLOCK.now()
-        for pattern, said in self._answers.items():
-            if re.search(pattern, command):
-                if said is None:
-                    raise Unreachable("nobody answers")
-                return CommandResult(0, said.encode(), b"", now, now)
-        raise AssertionError(f"nobody expected {command!r}")
+def answer(command: str, answers: Mapping[str, str | None]) -> CommandResult:
+    """Return the output of the first pattern that the command matches. None: the node doesn't respond."""
+    for pattern, said in answers.items():
+        if re.search(pattern, command):
+            if said is None:
+                raise SILENCE
+            return printed(said)
+    raise AssertionError(f"unexpected command {command!r}")
 
 
-class Cluster:
-    """What corosync's links are, or nobody who says it."""
-
-    def __init__(self, rings: Mapping[str, tuple[str, ...]] | None) -> None:
-        self._rings = rings
-
-    def ring_addresses(self, deadline: object) -> Mapping[str, tuple[str, ...]]:
-        if self._rings is None:
-            raise Unreachable("nobody answers")
-        return self._rings
-
-    def membership(self, deadline: object) -> None:
-        raise Unreachable("nobody answers")
-
-
+SILENCE = Unreachable("nobody answers")
 RINGS = {f"ceph{n}": (f"10.1.0.{n}",) for n in (1, 2, 3)}
 
 
@@ -82,13 +59,9 @@ def observer(rings: Mapping[str, tuple[str, ...]] | None = RINGS, **changes: str
         "MainPID": "MainPID=812\n",
         "ping": changes.get("ping", SILENT),
     }
-    nodes = Nodes(Node(f"ceph{n}", cast("Ssh", Shell(answers)), None, cast("Clock", CLOCK), ()) for n in (1, 2, 3))
-    given: dict[str, Any] = dict.fromkeys(
-        field.name for field in fields(Site) if field.default is MISSING and field.default_factory is MISSING
-    )
-    given |= {"name": "s", "simulated": True, "clock": CLOCK, "cluster": Cluster(rings), "nodes": nodes}
-    site = Site(**given)
-    return Observer(site, lambda kind, data: None)
+    nodes = [fake_node(name, ssh=lambda command: answer(command, answers)) for name in RINGS]
+    cluster = dict(ring_addresses=SILENCE if rings is None else rings, membership=SILENCE)
+    return fake_observer(simulated=True, nodes=nodes, cluster=cluster)
 
 
 def cut(**changes: Any) -> CephNetworkCut:

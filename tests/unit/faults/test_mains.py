@@ -2,40 +2,27 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-from typing import cast
+from fake_site import ManualClock, fake_node, fake_observer
 
-from pytest_pveha.clock import LiveClock
 from pytest_pveha.drivers.command import CommandPdu
 from pytest_pveha.faults.fault import DeadMan
 from pytest_pveha.faults.mains import MainsCut
-from pytest_pveha.handles.guest import Nodes
-from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.pdu import FromNodes
-from pytest_pveha.observe.observer import Observer
 from pytest_pveha.wire.bmc import NodeCommands
 
 WAY = FromNodes(("curl", "--config", "{secret}", "on"), ("curl", "--config", "{secret}"), lambda: "pdu-word")
-
-
-class Controller:
-    """A BMC that says what a node types."""
-
-    def from_a_node(self, secret: str, deadline: object) -> NodeCommands:
-        words = (("ipmitool", "-f", secret, "chassis", "power", "on"),)
-        return NodeCommands(words, (), (), (), (), "bmc-word")
+BMC = dict(
+    from_a_node=lambda secret: NodeCommands(
+        (("ipmitool", "-f", secret, "chassis", "power", "on"),), (), (), (), (), "bmc-word"
+    )
+)
 
 
 def dead_man(way: FromNodes | None, *, bmc: bool = True) -> DeadMan:
-    """Of the first of three nodes."""
-    nodes = [
-        Node(name, None, None, LiveClock(), (), room=room) for name, room in (("n1", "a"), ("n2", "a"), ("n3", "b"))
-    ]
-    nodes[0].pdu = CommandPdu("n1", {}, 1.0, LiveClock(), way)
-    if bmc:
-        nodes[0].bmc = Controller()  # type: ignore[assignment]
-    site = SimpleNamespace(nodes=Nodes(nodes), clock=LiveClock())
-    return MainsCut("n1").dead_man(cast("Observer", SimpleNamespace(site=site)), "/kept/mains-cut-1")
+    """Return the dead-man for a mains cut of n1, which shares a room with n2."""
+    victim = fake_node("n1", room="a", bmc=BMC if bmc else None, pdu=CommandPdu("n1", {}, 1.0, ManualClock(), way))
+    nodes = [victim, fake_node("n2", room="a"), fake_node("n3", room="b")]
+    return MainsCut("n1").dead_man(fake_observer(nodes=nodes), "/kept/mains-cut-1")
 
 
 def test_without_a_way_there_is_none() -> None:

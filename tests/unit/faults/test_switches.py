@@ -2,123 +2,70 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
-from typing import Any, cast
+from typing import Any
 
 import pytest
+from fake_site import ManualClock, fake_node, fake_site, printed, state
 
-from pytest_pveha.clock import SECOND, Deadline, Instant, LiveClock
+from pytest_pveha.clock import SECOND, Deadline
 from pytest_pveha.errors import PreflightRefused, Unreachable
 from pytest_pveha.faults.switches import SwitchPulled
-from pytest_pveha.handles.cluster import Exchange, Manager, Membership
-from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.layout import Layout
-from pytest_pveha.handles.node import SshAddresses
+from pytest_pveha.handles.node import Node, SshAddresses
 from pytest_pveha.handles.rack_operator import RackOperator
-from pytest_pveha.handles.shell_reading import Reading
-from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.questions import Contact
 from pytest_pveha.record.operator_questions import Desk
 from pytest_pveha.wire.ssh import CommandResult
 
-NOW = LiveClock().now()
 PULLED = SwitchPulled("sw-ring", "switch-pulled-1", ("n1", "n2"), (0,), (1,), device=False)
 READY, TAKE, BACK = (f"switch-pulled-1-{word}" for word in ("ready", "take", "back"))
 
 
-@dataclass
-class Node:
-    """A node with two corosync links to the other one."""
-
-    name: str
-    site: Field
-    at: str = "10.9.0.1"
-    bmc: Any = None
-    room: str = "a"
-
-    def command(self, deadline: Deadline, *words: str) -> str:
-        """``corosync-qdevice-tool -s``."""
-        assert "corosync-qdevice-tool" in words
-        return f"State:\t\t\t{'Connected' if self.site.device else 'Connect failed'}\n"
-
-    def ask(self, deadline: Deadline, reading: Reading[Any]) -> Any:
-        """``corosync-cfgtool -s``."""
-        if self.site.mute:
-            raise Unreachable("no answer")
-        own, other = (1, 2) if self.name == "n1" else (2, 1)
-        lines = []
-        for link, up in self.site.links.items():
-            lines += [f"LINK ID {link} udp", f"        nodeid:          {own}:  localhost"]
-            lines += [f"        nodeid:          {other}:  {'connected' if up else 'disconnected'}"]
-        return reading.read(self.name, CommandResult(0, "\n".join(lines).encode(), b"", NOW, NOW))
-
-    def way(self, deadline: Deadline) -> SshAddresses:
-        if not self.at:
-            raise Unreachable("no answer")
-        return SshAddresses("10.9.0.200", self.at)
-
-
-class Field:
-    """Two nodes, a clock on which waiting takes no time, and whatever happens at certain seconds."""
-
-    def __init__(self) -> None:
-        self.mono = 0
-        self.links = {0: True, 1: True}
-        self.device, self.mute, self.has_ceph = True, False, False
-        self.acts: dict[int, Callable[[], object]] = {}
-        self.nodes = Nodes(cast("Any", [Node("n1", self), Node("n2", self)]))
-        self.clock = self.cluster = self
-        self.layout = Layout(
-            switches={"corosync0": ("sw-ring",), "guest": ("sw-ring",)}, cidrs={"guest": "10.3.0.0/24"}
-        )
-        self.switch_operators = {"sw-ring": RackOperator("J. Doe", "", 60.0)}
-
-    def now(self) -> Instant:
-        return Instant(self.mono, NOW.utc + self.mono)
-
-    def deadline(self, seconds: float) -> Deadline:
-        return Deadline(cast("Any", self), self.mono + round(seconds * SECOND))
-
-    def sleep(self, seconds: float) -> None:
-        self.sleep_until(self.mono + round(seconds * SECOND))
-
-    def sleep_until(self, mono: int) -> None:
-        self.mono = max(self.mono, mono)
-        for second in [each for each in self.acts if each * SECOND <= self.mono]:
-            self.acts.pop(second)()
-
-    def ring_addresses(self, deadline: Deadline) -> Mapping[str, tuple[str, ...]]:
-        return {"n1": ("10.0.0.1", "10.1.0.1"), "n2": ("10.0.0.2", "10.1.0.2")}
-
-    def membership(self, deadline: Deadline) -> Membership:
-        asked = Exchange(self.now(), self.now(), "n2")
-        return Membership("c", True, {"n1": True, "n2": True}, asked)
-
-    def manager(self, deadline: Deadline) -> Manager:
-        return Manager("n2", 101, {}, {}, {}, True, Exchange(self.now(), self.now(), "n2"))
-
-
-@dataclass
 class Scene:
-    """A run about to have the switch taken off."""
+    """Two nodes with two corosync links, and a run that is about to have a switch pulled."""
 
-    desk: Desk
-    site: Field = field(default_factory=Field)
-    written: list[tuple[str, dict[str, Any]]] = field(default_factory=list)
-
-    def __post_init__(self) -> None:
+    def __init__(self, desk: Desk) -> None:
+        self.desk, self.clock = desk, ManualClock(0)
+        self.links, self.device, self.mute = {0: True, 1: True}, True, False
+        self.operators = {"sw-ring": RackOperator("J. Doe", "", 60.0)}
+        self.site = fake_site(
+            clock=self.clock,
+            nodes=[self._node(1, 2), self._node(2, 1)],
+            cluster=dict(ring_addresses={"n1": ("10.0.0.1", "10.1.0.1"), "n2": ("10.0.0.2", "10.1.0.2")}),
+            layout=Layout(switches={"corosync0": ("sw-ring",), "guest": ("sw-ring",)}, cidrs={"guest": "10.3.0.0/24"}),
+            switch_operators=self.operators,
+        )
+        self.written: list[tuple[str, dict[str, Any]]] = []
         self.observer = self.fresh()
 
+    def _node(self, own: int, other: int) -> Node:
+        def qdevice_tool(*words: str) -> str:
+            assert "corosync-qdevice-tool" in words
+            return f"State:\t\t\t{'Connected' if self.device else 'Connect failed'}\n"
+
+        def cfgtool() -> CommandResult:
+            if self.mute:
+                raise Unreachable("no answer")
+            lines = []
+            for link, up in self.links.items():
+                lines += [f"LINK ID {link} udp", f"        nodeid:          {own}:  localhost"]
+                lines += [f"        nodeid:          {other}:  {'connected' if up else 'disconnected'}"]
+            return printed("\n".join(lines))
+
+        return fake_node(
+            f"n{own}", ssh=cfgtool, command=qdevice_tool, way=SshAddresses("10.9.0.200", "10.9.0.1"), room="a"
+        )
+
     def fresh(self) -> Observer:
-        """Another process that looks, such as a healer."""
-        site, contact = cast("Site", self.site), Contact(self.desk)
-        return Observer(site, lambda kind, data: self.written.append((kind, data)), contact=contact)
+        """Return the observer of another process, such as a healer."""
+        return Observer(self.site, lambda *line: self.written.append(line), contact=Contact(self.desk))
 
     def link(self, number: int, up: bool) -> Callable[[], object]:
-        return lambda: self.site.links.update({number: up})
+        return lambda: self.links.update({number: up})
 
     def says(self, step: str, word: Any = "done") -> Callable[[], object]:
         return lambda: self.desk.say(step, word, "jdoe")
@@ -135,13 +82,13 @@ def scene(tmp_path: Path) -> Scene:
 
 def test_somebody_must_be_there_first(scene: Scene) -> None:
     """Nobody named, and nobody answering, are refusals; ready, it goes on, and the site was looked at meanwhile."""
-    scene.site.acts[8] = scene.says(READY)
+    scene.clock.events[8] = scene.says(READY)
     PULLED.summon(scene.observer)
     assert scene.asked() == [READY]
     assert any(kind == "seen" and data["what"] == "quorate" for kind, data in scene.written)
     with pytest.raises(PreflightRefused, match=r"J\. Doe gave no answer in 60 s"):
         PULLED.summon(scene.observer)
-    scene.site.switch_operators = {}
+    scene.operators.clear()
     with pytest.raises(
         PreflightRefused, match=r"no operator can take switch sw-ring off .* add switches\.sw-ring\.operator"
     ):
@@ -159,7 +106,7 @@ def test_somebody_must_be_there_first(scene: Scene) -> None:
 def test_our_own_way_does_not_go_over_it(scene: Scene, at: str, told: str) -> None:
     """Who would lose sight of a node with the switch asks nobody to touch it."""
     PULLED.preflight(scene.observer)
-    cast("Any", scene.site.nodes["n1"]).at = at
+    state(scene.site.nodes["n1"], way=SshAddresses("10.9.0.200", at) if at else Unreachable("no answer"))
     with pytest.raises(PreflightRefused, match=told):
         PULLED.preflight(scene.observer)
 
@@ -171,7 +118,7 @@ def test_a_bmc_that_is_silent_already_refuses(scene: Scene) -> None:
         def fresh_power_state(self, deadline: Deadline) -> Any:
             raise Unreachable("no answer")
 
-    cast("Any", scene.site.nodes["n2"]).bmc = Silent()
+    scene.site.nodes["n2"].bmc = Silent()
     PULLED.preflight(scene.observer)
     with pytest.raises(PreflightRefused, match="the BMC of n2, behind switch sw-ring, is silent already"):
         replace(PULLED, bmcs=("n2",)).preflight(scene.observer)
@@ -179,9 +126,9 @@ def test_a_bmc_that_is_silent_already_refuses(scene: Scene) -> None:
 
 def test_the_loss_is_bounded_by_what_was_seen(scene: Scene) -> None:
     """Seen off before anybody says so it goes on; the moment lies behind the last sight of its link."""
-    scene.site.acts |= {20: scene.link(0, up=False), 50: scene.says(TAKE)}
+    scene.clock.events |= {20: scene.link(0, up=False), 50: scene.says(TAKE)}
     PULLED.inject(scene.observer)
-    assert scene.site.mono < 30 * SECOND
+    assert scene.clock.now().mono < 30 * SECOND
     answer = PULLED.took_effect(scene.observer)
     assert (answer.verdict, answer.saw) == ("yes", "link 0 of n1, n2 is down, as without sw-ring")
     assert answer.bounds is not None
@@ -192,7 +139,7 @@ def test_the_loss_is_bounded_by_what_was_seen(scene: Scene) -> None:
 @pytest.mark.parametrize(("instead", "hint"), [(False, "connected"), (True, "link 1 is down instead: is it the wrong")])
 def test_said_and_not_done_is_no_effect(scene: Scene, instead: bool, hint: str) -> None:
     """The word is heard, and does not count; another switch is told, and is to be put back, too."""
-    scene.site.acts |= {10: scene.link(1, up=not instead), 20: scene.says(TAKE)}
+    scene.clock.events |= {10: scene.link(1, up=not instead), 20: scene.says(TAKE)}
     PULLED.inject(scene.observer)
     answer = PULLED.took_effect(scene.observer)
     assert (answer.verdict, hint in answer.saw) == ("no", True)
@@ -213,15 +160,15 @@ def test_said_and_not_done_is_no_effect(scene: Scene, instead: bool, hint: str) 
 def test_who_does_not_do_it_breaks_nothing(scene: Scene, word: str | None, why: str) -> None:
     """Refused, or neither done nor answered in their time: nothing is known to be broken."""
     if word is not None:
-        scene.site.acts[20] = scene.says(TAKE, word)
+        scene.clock.events[20] = scene.says(TAKE, word)
     with pytest.raises(PreflightRefused, match=why):
         PULLED.inject(scene.observer)
-    assert scene.site.mono <= 66 * SECOND
+    assert scene.clock.now().mono <= 66 * SECOND
 
 
 def test_seen_off_and_back_nobody_has_to_say_so(scene: Scene) -> None:
     """The healer asks once, sees every link, and is content; while a node is silent it cannot tell."""
-    scene.site.acts[20] = scene.link(0, up=False)
+    scene.clock.events[20] = scene.link(0, up=False)
     PULLED.inject(scene.observer)
     PULLED.took_effect(scene.observer)
     healer = scene.fresh()
@@ -229,9 +176,9 @@ def test_seen_off_and_back_nobody_has_to_say_so(scene: Scene) -> None:
         PULLED.heal(healer)
     assert scene.asked() == [TAKE, BACK]
     assert PULLED.healed(healer).saw == "n1 calls link 0 to node 2 disconnected"
-    scene.site.mute = True
+    scene.mute = True
     assert PULLED.healed(healer).verdict == "cant_tell"
-    scene.site.mute = False
+    scene.mute = False
     scene.link(0, up=True)()
     assert PULLED.healed(healer).verdict == "yes"
 
@@ -266,8 +213,8 @@ def test_the_quorum_devices_switch(scene: Scene) -> None:
     assert fault.reach.quorum.device
     fault.preflight(scene.observer)
     assert fault.took_effect(scene.observer).saw == "n1 is still connected to the quorum device"
-    scene.site.device = False
+    scene.device = False
     assert fault.took_effect(scene.observer).saw == "the quorum device of n1, n2 is down, as without sw-ring"
     assert fault.healed(scene.observer).saw == "n1 is not connected to the quorum device"
-    scene.site.device = True
+    scene.device = True
     assert fault.healed(scene.observer).verdict == "yes"

@@ -3,39 +3,35 @@
 from __future__ import annotations
 
 import re
-from types import SimpleNamespace
-from typing import cast
 
 import pytest
+from fake_site import SOON, fake_node, printed
 
-from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles import boot
 from pytest_pveha.handles.node import Node
-from pytest_pveha.wire.ssh import CommandResult, Ssh
+from pytest_pveha.wire.ssh import CommandResult
 
 
 def node(**answers: tuple[int, str] | tuple[int, str, str]) -> Node:
     """A node whose shell says this (status, output, errors) to lines that begin so; ``_`` is any of blank, - and /."""
 
-    def run(line: str, **_: object) -> CommandResult:
-        now = LiveClock().now()
-        parts = line.split("; ")
+    def run(command: str) -> CommandResult:
+        parts = command.split("; ")
         if len(parts) > 1:  # several are asked at once
             said = [run(part.partition(" && ")[0]) for part in parts]
             text = b"".join(
                 one.stdout + (b"pveha  failed\n" if one.exit_status else b"pveha  answered\n") for one in said
             )
-            return CommandResult(0, text, b"", now, now)
-        name = next((name for name in answers if re.sub(r"[-/ ]", "_", line).startswith(name)), None)
-        assert name is not None, line
+            return printed(text)
+        name = next((name for name in answers if re.sub(r"[-/ ]", "_", command).startswith(name)), None)
+        assert name is not None, command
         status, out, *err = answers[name]
-        return CommandResult(status, out.encode(), "".join(err).encode(), now, now)
+        return printed(out, status, *err)
 
-    return Node("n1", cast("Ssh", SimpleNamespace(run=run)), None, LiveClock(), ())
+    return fake_node(ssh=run)
 
 
-SOON = LiveClock().deadline(60)
 CIRCLES = """\
 sysinit.target: Found ordering cycle on local-fs.target/start
 sysinit.target: Found dependency on mnt-x.mount/start

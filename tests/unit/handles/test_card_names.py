@@ -9,17 +9,14 @@ import re
 import subprocess
 from collections.abc import Mapping
 from pathlib import Path
-from types import SimpleNamespace
-from typing import Any, cast
 
 import pytest
+from fake_site import fake_node, fake_observer, printed
 
-from pytest_pveha.clock import LiveClock
 from pytest_pveha.handles.card_names import cards
-from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.answer import Answer
 from pytest_pveha.readiness.boot import finds_cards
-from pytest_pveha.wire.ssh import CommandResult, Ssh
+from pytest_pveha.wire.ssh import CommandResult
 
 COMMANDS = """
 ip() { cat links; }
@@ -45,15 +42,12 @@ def checked(root: Path, files: Mapping[str, str]) -> Answer:
         (root / path.lstrip("/")).parent.mkdir(parents=True, exist_ok=True)
         (root / path.lstrip("/")).write_text(text)
 
-    def run(line: str, **_: object) -> CommandResult:
-        script = COMMANDS + re.sub(r"(?<=[ '])/(?=etc|usr|run|proc|sys)", "./", line)
+    def run(command: str) -> CommandResult:
+        script = COMMANDS + re.sub(r"(?<=[ '])/(?=etc|usr|run|proc|sys)", "./", command)
         done = subprocess.run(["sh", "-c", script], cwd=root, capture_output=True, check=False)
-        now = LiveClock().now()
-        return CommandResult(done.returncode, re.sub(rb"(?m)^\./", b"/", done.stdout), done.stderr, now, now)
+        return printed(re.sub(rb"(?m)^\./", b"/", done.stdout), done.returncode, done.stderr)
 
-    node = Node("n1", cast("Ssh", SimpleNamespace(run=run)), None, LiveClock(), ())
-    site = SimpleNamespace(clock=LiveClock(), cluster=SimpleNamespace(proxmox=True), nodes=[node])
-    return finds_cards.ask(cast("Any", SimpleNamespace(site=site)))
+    return finds_cards.ask(fake_observer(nodes=[fake_node(ssh=run)]))
 
 
 def nic(name: str = "enp4s0", *, file: str = DEFAULT, named: str = "", more: str = "", **names: str) -> dict[str, str]:

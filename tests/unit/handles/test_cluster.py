@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
+from fake_site import fake_api
 
 from pytest_pveha.clock import Deadline, Instant, LiveClock
 from pytest_pveha.errors import ProtocolError, Unreachable
@@ -187,7 +187,7 @@ def test_a_thousand_guests_are_told_apart() -> None:
         )
 
     guests = {f"vm:{number}": GuestRow(f"vm:{number}", "", "n2", "running", None, 1) for number in range(100, 1100)}
-    api = cast("PveApi", SimpleNamespace(get=get))
+    api = fake_api(get=get)
     assert len(Cluster(api).guest_identities(lambda: clock.deadline(10), guests)) == 1000
 
 
@@ -241,7 +241,7 @@ def test_a_node_without_ceph_is_not_asked_about_it() -> None:
     lacking = ProtocolError("n1 answered x with 500 binary not installed: /usr/bin/ceph-mon", status=500)
     asked: list[str] = []
 
-    def get(path: str, /, at: str | None = None, **_: Any) -> Reply:
+    def get(path: str, /, at: str | None) -> Reply:
         asked.append(at or "n1")
         if "n2" not in (at, *path.split("/")):
             raise lacking
@@ -249,8 +249,8 @@ def test_a_node_without_ceph_is_not_asked_about_it() -> None:
         return Reply([] if path.endswith(("mon", "flags")) else {"root": {}}, "n2", now, now)
 
     endpoints = [Endpoint(name, name) for name in ("n1", "n4", "n2")]
-    api = SimpleNamespace(get=get, endpoints=endpoints, shunned={"n4"})
-    ceph = Ceph(cast("PveApi", api))
+    api = fake_api(get=get, endpoints=endpoints, shunned={"n4"})
+    ceph = Ceph(api)
     assert ceph.flags(soon()) == frozenset()
     assert asked == ["n1", "n1", "n2"]
     assert ceph.daemons(["n3", "n2"], soon()).osds == {}

@@ -9,7 +9,6 @@ import math
 from collections.abc import Callable, Mapping
 from itertools import pairwise
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
@@ -193,8 +192,7 @@ def test_a_program_that_never_ends_is_given_up() -> None:
 @given(st.binary(max_size=60))
 def test_a_file_of_a_container_is_base64_or_refused(printed: bytes) -> None:
     """What ``base64`` is said to have printed is bytes, or a ProtocolError that names the guest."""
-    only = SimpleNamespace(name="n1", ssh=Prints(printed))
-    guest = Container("ct:102", "n1", Nodes([cast("Node", only)]))
+    guest = Container("ct:102", "n1", Nodes([printing(printed)[0]]))
     try:
         good = isinstance(guest.read("/etc/hostname", CLOCK.deadline(5)), bytes)
     except ProtocolError as error:

@@ -7,10 +7,10 @@ import math
 import re
 from collections.abc import Callable, Mapping
 from ipaddress import ip_address
-from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
+from fake_site import fake_site
 from fuzzing import budget, spoilt_bytes, tries
 from hypothesis import given
 from hypothesis import strategies as st
@@ -23,7 +23,6 @@ from pytest_pveha.handles.cluster_lease import UNKNOWN, Holder, lease_holder
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.leftovers import RulesAndUnits
 from pytest_pveha.handles.node import JournalLine, Node, Processes, SshAddresses, Votes
-from pytest_pveha.handles.site import Site
 from pytest_pveha.wire.ssh import CommandResult, Ssh
 
 CLOCK = LiveClock()
@@ -118,7 +117,7 @@ def kept(stdout: bytes) -> Any:
         "cat /var/lib/pveha/1a2b3c4d/run.json": b"{}",
     }
     only = Node("n1", cast("Ssh", Shell(stdout, others=folders)), None, CLOCK, ())
-    found = remembered(cast("Site", SimpleNamespace(nodes=Nodes([only]), clock=CLOCK)))
+    found = remembered(fake_site(nodes=[only], clock=CLOCK))
     return {name: each.plans for name, each in found.items()}
 
 

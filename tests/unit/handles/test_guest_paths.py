@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-from typing import cast
-
 import pytest
+from fake_site import SOON, fake_node
 
 from pytest_pveha.handles.guest_devices import hardware
 from pytest_pveha.handles.guest_paths import host_paths, on_own_disk
-from pytest_pveha.handles.node import Node
 
 
 @pytest.mark.parametrize(
@@ -113,5 +110,4 @@ def test_data_on_the_nodes_own_disk(path: str, own: bool) -> None:
         "/dev/mapper/pve-root / ext4 rw 0 0\n10.0.0.9:/x /mnt/pve/vault nfs4 rw 0 0\n/dev/fuse /etc/pve fuse rw 0 0\n"
         "systemd-1 /mnt/nas autofs rw 0 0\n"
     )
-    node = cast("Node", SimpleNamespace(command=lambda deadline, *words: table))
-    assert on_own_disk(node, path, cast("object", None)) is own  # type: ignore[arg-type]
+    assert on_own_disk(fake_node(command=table), path, SOON) is own

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any
 
 import pytest
+from fake_site import fake_node, printed
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import ProtocolError
@@ -43,13 +43,7 @@ stats.srp.mcast_retx (u64) = 3
 
 
 def node(out: str, status: int = 0) -> Node:
-    """One whose shell prints that."""
-    now = LiveClock().now()
-    result = SimpleNamespace(
-        exit_status=status, stdout=out.encode(), stderr=b"ping: trouble", asked_at=now, answered_at=now
-    )
-    ssh = SimpleNamespace(run=lambda line, deadline: result)
-    return cast("Node", SimpleNamespace(name="n1", ssh=ssh, command=lambda deadline, *words: out))
+    return fake_node(ssh=printed(out, status, "ping: trouble"), command=out)
 
 
 def asked(out: str, status: int = 0) -> Any:

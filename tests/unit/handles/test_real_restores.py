@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import json
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
+
+from fake_site import fake_api, reply
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.handles.backups import Backups
@@ -19,7 +20,7 @@ DEADLINE = LiveClock().deadline(60)
 
 def answering(name: str) -> Any:
     """An API that gives that recorded reply."""
-    return SimpleNamespace(get=lambda path, **params: SimpleNamespace(value=RECORDED[name]))
+    return fake_api(get=reply(RECORDED[name]))
 
 
 def backups(name: str) -> Backups:

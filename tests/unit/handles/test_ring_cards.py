@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import json
-from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any
 
 import pytest
+from fake_site import SOON, fake_node
 
-from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.ring_cards import cards_alone, only_card
 
 
@@ -41,8 +40,8 @@ BOND = [link("bond0", **kind("bond")), *(link(name, master="bond0") for name in 
 )
 def test_a_card_that_carries_all_links_is_named(links: list[dict[str, Any]], card: str) -> None:
     """Below VLANs, bridges and bonds; a bond of two cards isn't one card."""
-    node = SimpleNamespace(name="n1", command=lambda deadline, *words: json.dumps([{}, *links]))
-    assert only_card(cast("Node", node), ["10.0.0.1", "10.0.1.1"], cast("Any", None)) == card
+    node = fake_node(command=json.dumps([{}, *links]))
+    assert only_card(node, ["10.0.0.1", "10.0.1.1"], SOON) == card
 
 
 @pytest.mark.parametrize(
@@ -56,5 +55,5 @@ def test_a_card_that_carries_all_links_is_named(links: list[dict[str, Any]], car
 )
 def test_a_bridge_over_a_single_card_is_named(links: list[dict[str, Any]], alone: dict[str, str]) -> None:
     """Guests lose their network with that card."""
-    node = SimpleNamespace(name="n1", command=lambda deadline, *words: json.dumps(links))
-    assert cards_alone(cast("Node", node), cast("Any", None)) == alone
+    node = fake_node(command=json.dumps(links))
+    assert cards_alone(node, SOON) == alone

@@ -1,13 +1,13 @@
-"""Who is healed, and who is left alone because a run lives."""
+"""Healing takes over from dead runs only."""
 
 from __future__ import annotations
 
 import socket
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from fake_site import fake_site
 
 from pytest_pveha.errors import SiteBusy
 from pytest_pveha.faults.safety.dead_man import Kept
@@ -34,9 +34,8 @@ class Place:
         )
 
     def heal(self, *left: Path) -> int:
-        site: Any = SimpleNamespace(lease_on=(), clock=None, lease_folder="")
         anything: Any = None
-        return heal_all._heal(anything, site, anything, [*left], by="", tell=print, elsewhere=True)
+        return heal_all._heal(anything, fake_site(), anything, [*left], by="", tell=print, elsewhere=True)
 
 
 def test_nothing_is_healed_under_a_run_that_lives_elsewhere(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -3,26 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, cast
+from typing import Any
 
 import pytest
+from fake_site import fake_site
 
-from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import EvidenceError
-from pytest_pveha.handles.site import Site
 from pytest_pveha.healing.heal_run import by_danger
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.open_runs import OpenFault
 
 
-class FakeSite:
-    """Only its clock is asked."""
-
-    clock = LiveClock()
-
-
 def observer(write: Any) -> Observer:
-    return Observer(cast("Site", FakeSite()), write)
+    return Observer(fake_site(), write)
 
 
 def test_a_full_disk_stops_nothing_and_is_told_at_the_end() -> None:

@@ -8,10 +8,9 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from types import SimpleNamespace
-from typing import Any
 
 import pytest
+from fake_site import fake_observer
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.handles.application import Host, Page
@@ -19,7 +18,7 @@ from pytest_pveha.observe.watchers import applications
 from pytest_pveha.observe.watchers.applications import EchoProbe, PageProbe
 from pytest_pveha.sim.servers.certs import Authority
 
-OBSERVER: Any = SimpleNamespace(site=SimpleNamespace(clock=LiveClock()))
+OBSERVER = fake_observer(clock=LiveClock())
 
 
 @contextmanager

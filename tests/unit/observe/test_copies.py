@@ -1,13 +1,12 @@
-"""A copy as it is looked at: how far it is, whether it answers inside, what of it reaches beyond it, and its age."""
+"""A restored guest: its progress, its agent, its isolation from the original, and the age of its backup."""
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any
 
 import pytest
+from fake_site import NODES, SOON, fake_api, fake_node, fake_observer, reply
 
-from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import NotMet, PreflightRefused
 from pytest_pveha.handles.agent import AgentAway
 from pytest_pveha.handles.backups import Backup
@@ -25,7 +24,6 @@ from pytest_pveha.observe.copies import (
     unlocked,
 )
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.wire.pve_api import PveApi, Reply
 
 TAG = "pveha-0a1b2c3d-guest-restored-1"
 COPY = RestoredCopy("vm:9000", "n1", Guest("vm:101", "gold", None, ()), TAG, 100, Original("n2", "d", 812, {}))
@@ -43,36 +41,21 @@ def observer(
     offsets: tuple[ClockOffset, ...] = (),
     dropped: list[str] | None = None,
 ) -> Observer:
-    """Eyes on a site that says this."""
-    clock = LiveClock()
     there = dict(copy) if copy is not None else None
 
-    def ping(deadline: object) -> None:
-        if away:
-            raise AgentAway(away)
-
-    def drop(sid: str, node: object, keys: tuple[str, ...], deadline: object) -> None:
+    def drop(keys: tuple[str, ...]) -> None:
         assert there is not None
         assert dropped is not None
         dropped.extend(keys)
         for key in keys:
             there.pop(key)
 
-    copies = SimpleNamespace(
-        restores=lambda *_: tasks,
-        log=lambda *_: log,
-        settings=lambda sid, *_: there if sid == "vm:9000" else THEIRS,
-        drop=drop,
+    return fake_observer(
+        nodes=[fake_node(name, clock_offset=one) for name, one in zip(NODES, offsets, strict=False)] or NODES,
+        guests=managed,
+        copies=dict(restores=tasks, log=log, settings=lambda sid: there if sid == "vm:9000" else THEIRS, drop=drop),
+        inside=dict(ping=AgentAway(away) if away else None),
     )
-    nodes = [SimpleNamespace(clock_offset=lambda deadline, one=one: one) for one in offsets]
-    site = SimpleNamespace(
-        clock=clock,
-        copies=copies,
-        inside=lambda *_: SimpleNamespace(ping=ping),
-        cluster=SimpleNamespace(ha_rules=lambda deadline: SimpleNamespace(resources={sid: {} for sid in managed})),
-        nodes=nodes or {"n1": None},
-    )
-    return cast("Observer", SimpleNamespace(site=site))
 
 
 def task(ended: str) -> TaskState:
@@ -162,9 +145,7 @@ def test_a_lock_is_seen(settings: dict[str, str] | None, verdict: str) -> None:
 def test_what_a_container_has_for_lxc_itself_is_seen() -> None:
     """The API gives it as pairs: such a container can be looked at, and its copy is not started."""
     config = {"hostname": "files", "lxc": [["lxc.apparmor.profile", "unconfined"], ["lxc.cap.drop", ""]], "digest": "d"}
-    now = LiveClock().now()
-    api = SimpleNamespace(get=lambda path, deadline: Reply(config, "n1", now, now))
-    settings = RestoredGuests(cast("PveApi", api)).settings("ct:9000", "n1", LiveClock().deadline(5))
+    settings = RestoredGuests(fake_api(get=reply(config))).settings("ct:9000", "n1", SOON)
     assert settings is not None
     assert settings.keys() == {"hostname", "digest", "lxc.apparmor.profile", "lxc.cap.drop"}
     with pytest.raises(PreflightRefused, match=r"has lxc\.apparmor\.profile, lxc\.cap\.drop, which no tool takes away"):

@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any
 
 import pytest
+from fake_site import fake_node, fake_observer, printed
 
-from pytest_pveha.clock import Deadline, LiveClock
+from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import AuthRefused, ProtocolError
 from pytest_pveha.handles.bmc import BmcAccess, LoginRefused
-from pytest_pveha.handles.guest import Nodes
-from pytest_pveha.handles.node import BmcIdentity, Node
+from pytest_pveha.handles.node import BmcIdentity
 from pytest_pveha.observe.fence_paths import survey
-from pytest_pveha.observe.observer import Observer
 from pytest_pveha.wire.bmc import NodeCommands
 from pytest_pveha.wire.ssh import CommandResult
 
@@ -33,35 +31,30 @@ class Machine:
 
     def __init__(self, name: str, says: str, ours: AuthRefused | None, logins: list[tuple[str, str]]) -> None:
         self.name = name
-        self.bmc = self.ssh = self
-        self.bmc_identity = BmcIdentity(confirmed_by="J. Doe")
+        self.node = fake_node(
+            name,
+            ssh=self.run,
+            command=ProtocolError("command not found"),
+            bmc=dict(from_a_node=self.from_a_node, access=ours or BmcAccess("pveha", "OPERATOR", True, None)),
+            bmc_identity=BmcIdentity(confirmed_by="J. Doe"),
+        )
         self._says = says
-        self._ours = ours
         self._logins = logins
 
-    def command(self, deadline: Deadline, *words: str) -> str:
-        raise ProtocolError(f"{words[0]}: command not found")
-
-    def from_a_node(self, secret: str, deadline: Deadline) -> NodeCommands:
+    def from_a_node(self) -> NodeCommands:
         tool = "curl" if self._says == "curl" else "ipmitool"
         typed = tuple((tool, self.name, self._says, suite) for suite in ("17", "3"))
         return NodeCommands(on=typed, reset=typed, status=typed, off=typed, tells=(typed,), secret="secret")
 
-    def access(self, deadline: Deadline) -> BmcAccess:
-        if self._ours is not None:
-            raise self._ours
-        return BmcAccess("pveha", "OPERATOR", True, None)
-
-    def run(self, line: str, *, deadline: Deadline, acts: bool = False, input: bytes | None = None) -> CommandResult:
+    def run(self, command: str) -> CommandResult:
         """What the BMC named in that line answers to this node."""
-        words = line.replace("'", "").split()
+        words = command.replace("'", "").split()
         tool = next(at for at, word in enumerate(words) if word in ("ipmitool", "curl"))
         target, says, suite = words[tool + 1 : tool + 4]
         self._logins.append((self.name, target))
-        now = deadline.clock.now()
         if says == "on" or (says == "suite" and suite.startswith("3")):
-            return CommandResult(0, b"Chassis Power is on\n", b"", now, now)
-        return CommandResult(22 if words[tool] == "curl" else 1, b"", SAID[says].encode(), now, now)
+            return printed("Chassis Power is on\n")
+        return printed(status=22 if words[tool] == "curl" else 1, stderr=SAID[says])
 
 
 def asked(says: str, ours: AuthRefused | None = None) -> tuple[dict[tuple[str, str], Any], list[tuple[str, str]]]:
@@ -69,14 +62,9 @@ def asked(says: str, ours: AuthRefused | None = None) -> tuple[dict[tuple[str, s
     logins: list[tuple[str, str]] = []
     names = ("n1", "n2", "n3", "n4")
     nodes = [Machine(name, says if name == "n3" else "on", ours if name == "n3" else None, logins) for name in names]
-    lines: dict[tuple[str, str], Any] = {}
-    site = SimpleNamespace(clock=LiveClock(), nodes=Nodes(cast("list[Node]", nodes)))
-    observer = SimpleNamespace(
-        site=site,
-        tell=lambda *_: None,
-        write=lambda kind, data: lines.setdefault((data["peer"], data["bmc"]), data),
-    )
-    survey(cast("Observer", observer), within=1.0)
+    observer = fake_observer(clock=LiveClock(), nodes=[machine.node for machine in nodes])
+    survey(observer, within=1.0)
+    lines = {(data["peer"], data["bmc"]): data for _, data in reversed(observer.lines)}
     assert len(lines) == 12
     return lines, [login for login in logins if login[1] == "n3"]
 

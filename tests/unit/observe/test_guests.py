@@ -1,70 +1,33 @@
-"""Whether a guest arrived: who gave up a move is not waited for."""
+"""Waiting for a guest to arrive ends when HA has given up the migration."""
 
 from __future__ import annotations
 
-from contextlib import nullcontext
+from collections.abc import Iterable
 from itertools import pairwise
-from types import SimpleNamespace
-from typing import Any, cast
 
 import pytest
+from fake_site import FakeObserver, fake_node, fake_observer, guest, manager
 
-from pytest_pveha.clock import SECOND, Instant
+from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import NotMet
-from pytest_pveha.handles.cluster import Exchange, Manager, Service
-from pytest_pveha.handles.guest import Guest
-from pytest_pveha.handles.node import JournalLine, Node
+from pytest_pveha.handles.node import JournalLine
 from pytest_pveha.observe.answer import cant_tell, never, no, yes
 from pytest_pveha.observe.condition import Condition, each_of, wait_until
 from pytest_pveha.observe.guests import runs_on
-from pytest_pveha.observe.observer import Observer
 
 ABORTED = "<root@pam> end task UPID:n1:0001D26B:00036F6D:69294A1B:qmigrate:101:root@pam: migration aborted"
 ARRIVED = "<root@pam> end task UPID:n1:0001D26B:00036F6D:69294A1B:qmigrate:101:root@pam: OK"
 OF_ANOTHER = "<root@pam> end task UPID:n1:0001D26B:00036F6D:69294A1B:qmigrate:102:root@pam: migration aborted"
 
 
-class Passing:
-    """Time that passes while somebody sleeps."""
-
-    def __init__(self) -> None:
-        self.mono = 100 * SECOND
-
-    def now(self) -> Instant:
-        return Instant(self.mono, self.mono)
-
-    def deadline(self, seconds: float) -> None:
-        del seconds
-
-    def sleep_until(self, mono: int) -> None:
-        self.mono = max(self.mono, mono)
-
-
-def observer(state: str, journal: list[str], told: list[str] | None = None) -> Observer:
-    clock = Passing()
-    row = Service(state, "n1", True)
-    manager = Manager("n1", 0, {}, {"vm:101": row}, {}, True, Exchange(clock.now(), clock.now(), "n1"))
-    lines = [JournalLine(1.0, "pve-ha-lrm", text) for text in journal]
-    home = SimpleNamespace(name="n1", journal=lambda since, units, deadline: lines)
-
-    class Named(dict[str, Any]):
-        names = ("n1", "n2")
-
-    site = SimpleNamespace(clock=clock, nodes=Named(n1=home))
-    seen = SimpleNamespace(
-        site=site,
-        incident=SimpleNamespace(since=0.0),
-        waiting=nullcontext,
-        look=lambda: SimpleNamespace(manager=manager, trouble=""),
-        keep_looking=lambda: None,
-        last=lambda what: f"{state}@n1",
-        tell=lambda waiting_for, saw: told.append(waiting_for) if told is not None else None,
-    )
-    return cast("Observer", seen)
+def observer(state: str = "started", journal: Iterable[str] = ()) -> FakeObserver:
+    """Return an observer of vm:101, which is in that HA state on n1. The node's LRM wrote these lines."""
+    home = fake_node(journal=[JournalLine(1.0, "pve-ha-lrm", text) for text in journal])
+    return fake_observer(nodes=[home, "n2"], cluster=dict(manager=manager({"vm:101": state})))
 
 
 def arrival() -> Condition:
-    return runs_on(Guest("vm:101", "g101", "gold", ()), cast("Node", SimpleNamespace(name="n2")))
+    return runs_on(guest(), fake_node("n2"))
 
 
 @pytest.mark.parametrize(
@@ -95,23 +58,22 @@ def test_what_will_not_be_is_waited_for_no_longer() -> None:
 
 def test_what_is_waited_for_is_not_told_as_if_it_were_so() -> None:
     """A condition's name says what is to become true: until it is, the terminal says so."""
-    told: list[str] = []
+    here = observer()
     answers = iter([cant_tell("no answer"), no("chassis on"), yes("chassis off")])
-    wait_until(Condition("the node is off", lambda observer: next(answers)), 60, observer("started", [], told))
-    assert told == ["can't tell yet: the node is off", "waiting: the node is off", "the node is off"]
+    wait_until(Condition("the node is off", lambda observer: next(answers)), 60, here)
+    assert [what for what, _ in here.told] == [
+        "can't tell yet: the node is off",
+        "waiting: the node is off",
+        "the node is off",
+    ]
     with pytest.raises(NotMet):
-        wait_until(Condition("x", lambda observer: never("it is gone")), 60, observer("started", []))
+        wait_until(Condition("x", lambda observer: never("it is gone")), 60, observer())
 
 
 def test_the_site_is_looked_at_whatever_is_waited_for() -> None:
-    """Those who testify are asked when it is: a condition that asks for something else does not blind them."""
-    here, looks = Observer(observer("started", []).site, lambda kind, data: None), list[int]()
-
-    def look() -> None:
-        looks.append(here.site.clock.now().mono)
-        here.looked = looks[-1]
-
-    here.look = look  # type: ignore[method-assign,assignment]
+    """Witnesses are asked at each look, so a condition about something else must not stop the looks."""
+    here, looks = observer(), list[int]()
+    here.add_listener(lambda view: looks.append(here.site.clock.now().mono))
     with pytest.raises(NotMet):
         wait_until(Condition("x", lambda observer: no("not yet")), 60, here)
     assert all(later - one <= 12 * SECOND for one, later in pairwise([100 * SECOND, *looks, 160 * SECOND]))
@@ -123,7 +85,7 @@ def test_the_site_is_looked_at_whatever_is_waited_for() -> None:
 @pytest.mark.parametrize(("closely", "asked"), [(True, 301), (False, 143)])
 def test_a_moment_that_is_measured_is_asked_for_as_often_after_minutes(closely: bool, asked: int) -> None:
     """Other waits are known to a fiftieth of themselves; the same holds for several conditions as one."""
-    here = observer("started", [])
+    here = observer()
     for several in (False, True):
         count: list[int] = []
         one = Condition("x", lambda observer, count=count: count.append(1) or no("not yet"), closely=closely)

@@ -3,21 +3,20 @@
 from __future__ import annotations
 
 import re
-from types import SimpleNamespace
-from typing import cast
 
 import pytest
+from fake_site import SOON, ManualClock, fake_node, fake_observer, manager, membership, printed, state
 
-from pytest_pveha.clock import SECOND, Deadline, LiveClock
+from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.logs import whole_journal
-from pytest_pveha.handles.node import JournalLine, Node
+from pytest_pveha.handles.node import JournalLine
 from pytest_pveha.observe.journals import Journals
 from pytest_pveha.observe.news import Expected, expected
-from pytest_pveha.observe.observer import Observer, View
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.explained import RESETS, SETTLES, Explained
-from pytest_pveha.wire.ssh import CommandResult, Ssh
+from pytest_pveha.wire.ssh import CommandResult
 
 HINT = "Hint: You are currently not seeing messages from other users and the system.\n"
 
@@ -41,7 +40,7 @@ class Journald:
     def now(self) -> float:
         return LiveClock().now().utc / SECOND + self.AHEAD
 
-    def run(self, command: str, *, deadline: Deadline, **_: object) -> CommandResult:
+    def run(self, command: str) -> CommandResult:
         asked = LiveClock().now()
         out, status = "", 0
         if command.startswith("date"):
@@ -65,9 +64,8 @@ class Journald:
 
 def begun(*journals: Journald) -> tuple[Journals, Nodes]:
     """The journals of a test that begins now on nodes n1, n2, …"""
-    nodes = Nodes(Node(f"n{at}", cast("Ssh", each), None, LiveClock(), ()) for at, each in enumerate(journals, 1))
-    site = SimpleNamespace(clock=LiveClock(), nodes=nodes)
-    return Journals(cast("Observer", SimpleNamespace(site=site))), nodes
+    nodes = Nodes(fake_node(f"n{at}", ssh=each.run) for at, each in enumerate(journals, 1))
+    return Journals(fake_observer(clock=LiveClock(), nodes=nodes)), nodes
 
 
 def test_a_whole_journal_is_read_from_the_tests_beginning() -> None:
@@ -138,82 +136,59 @@ def test_a_test_that_breaks_nothing_only_reads() -> None:
         journals.lines(nodes["n1"])
 
 
-class Shell:
-    """Answers every command with these texts in turn."""
-
-    def __init__(self, *answers: str, stderr: str = "", status: int = 0) -> None:
-        self._answers, self._stderr, self._status = list(answers), stderr, status
-
-    def run(self, command: str, *, deadline: Deadline, **_: object) -> CommandResult:
-        now = LiveClock().now()
-        text = self._answers.pop(0) if self._answers else ""
-        return CommandResult(self._status, text.encode(), self._stderr.encode(), now, now)
-
-
 def test_an_empty_or_hidden_journal_is_an_error() -> None:
     """Not shown to our user, failed, or keeping nothing. Lines from before the moment asked for are enough."""
     none = "-- No entries --\n"
-    for shell in (Shell("", stderr=HINT), Shell("", status=1), Shell(none, none)):
+    for result in (printed(stderr=HINT), printed(status=1), printed(none)):
         with pytest.raises(ProtocolError, match=r"group systemd-journal|has no line at all"):
-            whole_journal(Node("n1", cast("Ssh", shell), None, LiveClock(), ()), 0, LiveClock().deadline(1))
-    quiet = Shell(none, "1795807645.5 n1 systemd[1]: Started x.\n")
-    assert whole_journal(Node("n1", cast("Ssh", quiet), None, LiveClock(), ()), 0, LiveClock().deadline(1)) == []
+            whole_journal(fake_node(ssh=result), 0, SOON)
+    quiet = iter([none, "1795807645.5 n1 systemd[1]: Started x.\n"])
+    assert whole_journal(fake_node(ssh=lambda: printed(next(quiet))), 0, SOON) == []
 
 
-class Later:
-    """An observer whose clock is set by hand."""
-
-    def __init__(self) -> None:
-        self.seconds = 1000.0
-        self.listeners: list[object] = []
-        self.site = SimpleNamespace(clock=SimpleNamespace(now=lambda: SimpleNamespace(utc=self.seconds * SECOND)))
-        self.remove_listener = self.listeners.remove
-
-    def add_listener(self, listener: object) -> None:
-        if listener not in self.listeners:
-            self.listeners.append(listener)
-
-
-def seen(*, whole: bool, state: str = "online") -> View:
-    """A look at two nodes, of which one may be away."""
-    membership = SimpleNamespace(quorate=True, online={"n1": True, "n2": whole})
-    return cast("View", SimpleNamespace(membership=membership, manager=SimpleNamespace(nodes={"n2": state})))
+def look(observer: Observer, *, whole: bool, n2: str = "online") -> None:
+    """Let the observer see two nodes. n2 is a member if ``whole``, and has that HA state."""
+    members = membership("n1", "n2", offline=[] if whole else ["n2"])
+    state(observer.site.cluster, membership=members, manager=manager(nodes={"n2": n2}))
+    observer.look()
 
 
 def test_a_fault_is_over_when_all_nodes_are_back() -> None:
     """Not at its healing: nodes boot for minutes, and a watchdog may reset one only then."""
-    eyes = Later()
-    explained = Explained(cast("Observer", eyes))
+    clock = ManualClock(1000, utc=1000)
+    observer = fake_observer(clock=clock)
+    explained = Explained(observer)
     with explained.by_fault(expected(["link-down"])):
-        (look,) = eyes.listeners
-        eyes.seconds = 1100.0
-        look(seen(whole=True))  # type: ignore[operator]
+        assert len(observer._listeners) == 1
+        clock.seconds = 1100.0
+        look(observer, whole=True)
         assert (explained.news[0].since, explained.news[0].until) == (1000.0, float("inf"))
-    for eyes.seconds, whole, until in (
+    for clock.seconds, whole, until in (
         (1110.0, True, 1100.0 + RESETS + SETTLES),
         (1150.0, False, float("inf")),  # reset by its watchdog after the healing
         (1400.0, True, 1400.0 + SETTLES),
         (1500.0, False, 1400.0 + SETTLES),  # lost anew: no fault explains that
         (1600.0, True, 1400.0 + SETTLES),
     ):
-        look(seen(whole=whole))  # type: ignore[operator]
+        look(observer, whole=whole)
         assert explained.news[0].until == until
     with explained.by_fault(expected(["link-down"])):
         pass
-    look(seen(whole=True, state="fence"))  # type: ignore[operator]
+    look(observer, whole=True, n2="fence")
     assert explained.news[1].until == float("inf"), "HA still fences the node that is back"
     explained.stop()
-    assert eyes.listeners == []
+    assert observer._listeners == []
 
 
 def test_a_fault_that_resets_no_node_explains_lines_for_half_a_minute() -> None:
     """A link that goes on flapping after that is harm."""
-    eyes = Later()
-    explained = Explained(cast("Observer", eyes))
+    clock = ManualClock(1000, utc=1000)
+    observer = fake_observer(clock=clock)
+    explained = Explained(observer)
     with explained.by_fault(expected(["link-down"]), may_reset=False):
-        eyes.seconds = 1100.0
-    eyes.seconds = 1101.0
-    eyes.listeners[0](seen(whole=True))
+        clock.seconds = 1100.0
+    clock.seconds = 1101.0
+    look(observer, whole=True)
     assert explained.news[0].until == 1101.0 + SETTLES
 
 

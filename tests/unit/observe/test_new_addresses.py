@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from ipaddress import ip_interface
-from types import SimpleNamespace
-from typing import Any
 
 import pytest
+from fake_site import ManualClock, fake, fake_observer, state
 
-from pytest_pveha.clock import SECOND, Instant
+from pytest_pveha.clock import SECOND
 from pytest_pveha.handles.application import Host
 from pytest_pveha.handles.guest import Guest, TcpProbe
 from pytest_pveha.handles.services import Cards, cards
 from pytest_pveha.observe.state.addresses import Addresses, successor
+from pytest_pveha.observe.watchers.guest_processes import GuestProcesses
 from pytest_pveha.observe.watchers.new_addresses import NewAddresses
 
 MAC = "bc:24:11:00:00:65"
@@ -66,33 +66,28 @@ class Played:
         moved: dict[str, str] = {}
         self.guest = Guest("vm:101", "gold", None, (TcpProbe(OLD, 80, moved),), moved=moved)
         other = Guest("vm:102", "gold", None, (), hosts=(Host(TAKEN),))
-        self.seconds, self.silent, self.address, self.configured = 0, True, OLD, {MAC}
+        self.clock, self.silent, self.address, self.configured = ManualClock(0, late_tasks=True), True, OLD, {MAC}
         self.place, self.living = ("n1", 0), {"n1", "n2"}
         self.asked: list[int] = []
-        self.lines: list[dict[str, Any]] = []
         self.probed: list[Guest] = []
-        clock = SimpleNamespace(now=lambda: Instant(self.seconds * SECOND, 0), deadline=float, spawn=lambda *_: None)
-        cluster = SimpleNamespace(proxmox=True, cards=self._cards, guest_addresses=lambda *_: self.configured)
-        observer: Any = SimpleNamespace(
-            site=SimpleNamespace(clock=clock, cluster=cluster, guests=[self.guest, other]),
-            guest_answers=SimpleNamespace(silent=lambda guest: self.silent),
-            last=lambda what: None,
-            write=lambda kind, data: self.lines.append(data),
-        )
+        cluster = dict(cards=self._cards, guest_addresses=lambda: frozenset(self.configured))
+        observer = fake_observer(clock=self.clock, cluster=cluster, guests=[self.guest, other])
+        state(observer.guest_answers, silent=lambda: self.silent)
+        self.lines = observer.lines
         addresses = Addresses(observer, {"vm:101": "n1"})
-        processes: Any = SimpleNamespace(place=lambda sid: self.place)
+        processes = fake(GuestProcesses, place=lambda: self.place)
         self._watch = NewAddresses(observer, addresses, processes, self.probed.append)
-        self._watch._lives = lambda node: node in self.living  # type: ignore[method-assign]
+        state(self._watch, _lives=lambda node: node in self.living)
         self.asked.clear()
 
-    def _cards(self, *_: object) -> Cards:
-        self.asked.append(self.seconds)
+    def _cards(self) -> Cards:
+        self.asked.append(self.clock.seconds)
         return having(eth0=f"{self.address}/24")
 
     def wait(self, seconds: int) -> None:
         """Let that time pass."""
         for _ in range(seconds // 2):
-            self.seconds += 2
+            self.clock.seconds += 2
             self._watch.check()
 
 
@@ -103,7 +98,7 @@ def test_a_new_address_explains_the_silence_since_the_last_question() -> None:
     site.address = NEW
     site.wait(20)
     assert site.asked == [4, 8, 16, 32]
-    assert [(line["new"], line["low"], line["high"]) for line in site.lines] == [(NEW, 16 * SECOND, 32 * SECOND)]
+    assert [(line["new"], line["low"], line["high"]) for _, line in site.lines] == [(NEW, 16 * SECOND, 32 * SECOND)]
     assert [guest.probes[0].target for guest in site.probed] == [NEW]
 
 
@@ -129,4 +124,4 @@ def test_a_guest_that_answers_or_is_down_with_its_node_is_not_asked() -> None:
     site.wait(58)
     assert site.asked == []
     site.wait(2)
-    assert [(line["low"], line["high"]) for line in site.lines] == [(260 * SECOND, 260 * SECOND)]
+    assert [(line["low"], line["high"]) for _, line in site.lines] == [(260 * SECOND, 260 * SECOND)]

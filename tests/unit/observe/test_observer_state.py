@@ -2,51 +2,39 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from fake_site import ManualClock, fake, fake_observer
 
-from pytest_pveha.clock import SECOND, Instant
+from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import HarmSeen, Unreachable
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.observe.ceph_memory import CephMemory
 from pytest_pveha.observe.guest_answers import GuestAnswers
 from pytest_pveha.observe.incident import Incident
-from pytest_pveha.observe.observer import Observer, View
-
-
-class Clock:
-    """A clock that is set by hand (s)."""
-
-    at = 100
-
-    def now(self) -> Instant:
-        return Instant(self.at * SECOND, self.at * SECOND)
-
-    def deadline(self, seconds: float) -> None: ...
+from pytest_pveha.observe.observer import View
+from pytest_pveha.observe.watchers.slow_probes import SlowProbes
 
 
 def test_when_an_inner_fault_is_over_the_outer_one_is_the_incident() -> None:
     """Conditions then read journals since the outer fault again."""
-    clock: Any = Clock()
+    clock = ManualClock(100, utc=100)
     incident = Incident(clock)
     incident.begin()
-    clock.at = 110
+    clock.seconds = 110
     incident.inject()
-    clock.at = 200
+    clock.seconds = 200
     outer = incident.begin()
-    clock.at = 210
+    clock.seconds = 210
     assert incident.inject() == 210 * SECOND
     assert (incident.since, incident.broken_at) == (200.0, 210 * SECOND)
     incident.resume(outer)
     assert (incident.since, incident.broken_at) == (100.0, 110 * SECOND)
 
 
-def probes(since: int | None, *, silent: bool = False, trouble: str = "") -> Any:
-    return SimpleNamespace(
-        alive=True, good_since=lambda sid: since, silent=lambda sid: silent, trouble=lambda sid: trouble
-    )
+def probes(since: int | None, *, silent: bool = False, trouble: str = "") -> SlowProbes:
+    return fake(SlowProbes, alive=True, good_since=since, silent=silent, trouble=trouble)
 
 
 def test_a_guest_answers_since_the_latest_of_its_probes() -> None:
@@ -65,12 +53,7 @@ def test_a_guest_answers_since_the_latest_of_its_probes() -> None:
 
 def test_the_sentinel_sees_each_view_first() -> None:
     """If it raises, the look ends, and no witness is asked. A listener that was added twice is called once."""
-
-    def unreachable(deadline: object) -> None:
-        raise Unreachable("no endpoint")
-
-    site: Any = SimpleNamespace(clock=Clock(), cluster=SimpleNamespace(membership=unreachable))
-    observer = Observer(site, lambda kind, data: None)
+    observer = fake_observer(cluster=dict(membership=Unreachable("no endpoint")))
     called: list[str] = []
 
     def witness(view: View) -> None:

@@ -5,42 +5,19 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, cast
+from typing import cast
 
 import pytest
+from fake_site import ManualClock, fake_observer
 
-from pytest_pveha.clock import SECOND, Clock, Deadline, Instant, LiveClock
+from pytest_pveha.clock import SECOND, Clock, LiveClock
 from pytest_pveha.errors import PreflightRefused, ProtocolError, SiteError, StopAsked
 from pytest_pveha.handles.rack_operator import RackOperator
-from pytest_pveha.handles.site import Site
-from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.operator import ask_operator
 from pytest_pveha.observe.questions import Contact, Questions
 from pytest_pveha.record.operator_questions import Desk, Question, Said
 
 RUN = "0a1b2c3d"
-
-
-@dataclass
-class Time:
-    """A clock on which waiting takes no time, and at certain moments somebody does something."""
-
-    mono: int = 0
-    acts: dict[int, Any] = field(default_factory=dict)
-    simulated = True
-
-    def now(self) -> Instant:
-        return Instant(self.mono, self.mono)
-
-    def sleep_until(self, mono: int) -> None:
-        self.mono = max(self.mono, mono)
-        for second in [each for each in self.acts if each * SECOND <= self.mono]:
-            self.acts.pop(second)()
-
-    def deadline(self, seconds: float) -> Deadline:
-        return Deadline(cast("Clock", self), self.mono + round(seconds * SECOND))
-
-    guard = LiveClock.guard
 
 
 @dataclass
@@ -58,41 +35,30 @@ class Screen:
         return self.lines.pop(0) if self.lines else None
 
 
-class Silent:
-    """A cluster that does not answer."""
-
-    def membership(self, deadline: Deadline) -> None:
-        raise SiteError("no answer")
-
-
 @dataclass
 class Scene:
     """A run with nothing but an operator in it."""
 
     desk: Desk
-    time: Time = field(default_factory=Time)
+    clock: ManualClock = field(default_factory=lambda: ManualClock(0, utc=0))
     screen: Screen = field(default_factory=Screen)
-    written: list[tuple[str, dict[str, Any]]] = field(default_factory=list)
     why: str | None = None
 
     def __post_init__(self) -> None:
-        site = type("Field", (), {"clock": self.time, "cluster": Silent()})()
         contact = Contact(self.desk, self.screen, lambda: self.why)
-        self.observer = Observer(cast("Site", site), self.write, contact=contact)
+        self.observer = fake_observer(
+            clock=self.clock, cluster=dict(membership=SiteError("no answer")), contact=contact
+        )
+        self.clock.simulated = True
+        self.written = self.observer.lines
         self.questions = self.observer.questions
-
-    def write(self, kind: str, data: dict[str, Any]) -> None:
-        self.written.append((kind, data))
 
     def ask(self, step: str, text: str, hand: RackOperator, within: float | None = None) -> None:
         ask_operator(self.observer, step, text, hand, within)
 
     def asking(self, contact: Contact | None) -> Questions:
         """The questions of another process, which reaches the operator so."""
-        return Questions(cast("Clock", self.time), self.write, lambda waiting_for, saw: None, contact)
-
-    def told(self, kind: str) -> list[dict[str, Any]]:
-        return [data for each, data in self.written if each == kind]
+        return Questions(self.clock, self.observer.write, lambda waiting_for, saw: None, contact)
 
 
 @pytest.fixture
@@ -106,10 +72,10 @@ JANE = RackOperator("J. Doe", "+49 30 1", 60.0)
 
 def test_an_answer_from_another_terminal_is_on_record(scene: Scene) -> None:
     """Who said what, between which moments, and by which way."""
-    scene.time.acts[7] = lambda: scene.desk.say("ready", "done", "jdoe")
+    scene.clock.events[7] = lambda: scene.desk.say("ready", "done", "jdoe")
     scene.ask("ready", "stand there", JANE)
-    assert scene.told("ask") == [{"step": "ready", "text": "stand there", "who": "J. Doe", "within": 60.0}]
-    (answer,) = scene.told("answer")
+    assert scene.observer.written("ask") == [{"step": "ready", "text": "stand there", "who": "J. Doe", "within": 60.0}]
+    (answer,) = scene.observer.written("answer")
     assert (answer["answer"], answer["user"], answer["way"]) == ("done", "jdoe", "pveha answer")
     assert (answer["low"], answer["high"]) == (6 * SECOND, 7 * SECOND)
     assert scene.desk.open() == []
@@ -125,7 +91,7 @@ def test_what_to_type_stands_on_the_terminal(scene: Scene) -> None:
         "Then type: pveha answer 0a1b2c3d ready done (or: refuse)",
         "Here it is enough to type that last word.",
     ]
-    assert scene.told("answer")[0]["way"] == "terminal"
+    assert scene.observer.written("answer")[0]["way"] == "terminal"
 
 
 def test_a_terminal_that_nobody_types_at_says_so(scene: Scene) -> None:
@@ -140,32 +106,32 @@ def test_other_words_are_no_answer(scene: Scene) -> None:
     scene.screen.lines = ["yes", "DONE "]
     scene.ask("ready", "stand there", JANE)
     assert scene.screen.shown[1] == "'yes' is no answer; type: done or refuse"
-    assert [each["answer"] for each in scene.told("answer")] == ["done"]
+    assert [each["answer"] for each in scene.observer.written("answer")] == ["done"]
 
 
 def test_no_answer_in_time_is_a_refusal(scene: Scene) -> None:
     """After the time of the inventory, or of the test, and the message says how it could have been answered."""
     with pytest.raises(PreflightRefused, match=r"J\. Doe \(\+49 30 1\) gave no answer in 60 s .*pveha answer RUN"):
         scene.ask("ready", "stand there", JANE)
-    assert scene.time.mono == 60 * SECOND
+    assert scene.clock.now().mono == 60 * SECOND
     with pytest.raises(PreflightRefused, match="gave no answer in 5 s"):
         scene.ask("again", "stand there", JANE, within=5)
-    assert scene.told("answer") == []
+    assert scene.observer.written("answer") == []
     assert scene.desk.open() == []
 
 
 def test_a_refusal_is_one(scene: Scene) -> None:
     """It ends the wait at once, and is on record."""
-    scene.time.acts[3] = lambda: scene.desk.say("ready", "refuse", "jdoe")
+    scene.clock.events[3] = lambda: scene.desk.say("ready", "refuse", "jdoe")
     with pytest.raises(PreflightRefused, match=r"jdoe refuses \(ready: stand there\)"):
         scene.ask("ready", "stand there", JANE)
-    assert scene.time.mono == 3 * SECOND
-    assert scene.told("answer")[0]["answer"] == "refuse"
+    assert scene.clock.now().mono == 3 * SECOND
+    assert scene.observer.written("answer")[0]["answer"] == "refuse"
 
 
 def test_a_wish_to_stop_is_heard_meanwhile(scene: Scene) -> None:
     """Nobody has to wait for the person who is waited for."""
-    scene.time.acts[3] = lambda: setattr(scene, "why", "enough")
+    scene.clock.events[3] = lambda: setattr(scene, "why", "enough")
     with pytest.raises(StopAsked, match="enough"):
         scene.ask("ready", "stand there", JANE)
     assert scene.desk.open() == []
@@ -173,7 +139,7 @@ def test_a_wish_to_stop_is_heard_meanwhile(scene: Scene) -> None:
 
 def test_asked_again_it_is_answered_again(scene: Scene) -> None:
     """An answer to the same question of before is none."""
-    scene.time.acts = {1: lambda: scene.desk.say("ready", "done", "jdoe")}
+    scene.clock.events = {1: lambda: scene.desk.say("ready", "done", "jdoe")}
     scene.ask("ready", "stand there", JANE)
     with pytest.raises(PreflightRefused, match="no answer"):
         scene.ask("ready", "stand there", JANE)
@@ -197,7 +163,7 @@ def test_the_one_who_is_called_hears_it_all(scene: Scene, tmp_path: Path) -> Non
 def test_a_call_that_fails_is_told_and_the_question_stands(scene: Scene, page: tuple[str, ...], why: str) -> None:
     """Whoever sits at the terminal can still do it."""
     scene.questions.put("ready", "stand there", RackOperator("J. Doe", "", 60.0, page), 60)
-    assert why in scene.told("note")[0]["text"]
+    assert why in scene.observer.written("note")[0]["text"]
     assert [each.step for each in scene.desk.open()] == ["ready"]
     with pytest.raises(ProtocolError):
         RackOperator("J. Doe", "", 60.0, page).call("x", cast("Clock", LiveClock()))
@@ -207,13 +173,13 @@ def test_a_reminder_is_no_second_question(scene: Scene) -> None:
     """Healing tries again every minute, and pages once."""
     for _ in range(3):
         scene.questions.remind("plug", "put it in", JANE, 60)
-    assert len(scene.told("ask")) == len(scene.screen.shown) == 1
+    assert len(scene.observer.written("ask")) == len(scene.screen.shown) == 1
     assert not scene.questions.over()
-    scene.time.mono = 360 * SECOND
+    scene.clock.seconds = 360
     assert scene.questions.over()
     scene.questions.clear()
     scene.questions.remind("plug", "put it in", JANE, 60)
-    assert len(scene.told("ask")) == 2
+    assert len(scene.observer.written("ask")) == 2
 
 
 def test_outside_of_a_run_nobody_can_be_asked(scene: Scene) -> None:

@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-from typing import cast
-
 import pytest
+from fake_site import fake_node, fake_observer, guest, manager
 
-from pytest_pveha.clock import Instant, LiveClock
-from pytest_pveha.handles.cluster import Exchange, Lrm, Manager, Service
+from pytest_pveha.handles.cluster import Lrm
 from pytest_pveha.handles.guest import Guests, Nodes
 from pytest_pveha.observe import ha, upkeep
 from pytest_pveha.observe.condition import Condition
-from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.snapshot import Snapshot
 
 LATER = 2**40
@@ -23,34 +19,16 @@ BEFORE = Snapshot("c", True, {"n1": "online"}, {"vm:101": "stopped@n1"}, {}, {})
 
 def answer(condition: Condition, other: str, *, node: str = "online", disarmed: bool = False) -> str:
     """The verdict where the inventory's only guest rests, and another HA resource is in that state."""
-    services = {"vm:101": Service("stopped", "n1", False), "vm:901": Service(other, "n1", False)}
-    now = Instant(0, 0)
-    manager = Manager(
-        "n1",
-        LATER,
-        {"n1": node},
-        services,
-        {"n1": Lrm("active", "active", LATER)},
-        True,
-        Exchange(now, now, "n1"),
-        disarmed=disarmed,
-    )
-    view = SimpleNamespace(manager=manager, trouble="")
-    cluster = SimpleNamespace(wanted=lambda deadline: {"vm:101": "stopped", "vm:902": "ignored"})
-    eyes = SimpleNamespace(site=SimpleNamespace(clock=LiveClock(), cluster=cluster), look=lambda: view)
-    return condition.ask(cast("Observer", eyes)).verdict
-
-
-class OneGuest(tuple[str, ...]):
-    """The inventory's only guest."""
-
-    sids = ("vm:101",)
+    states, lrms = {"vm:101": "stopped", "vm:901": other}, {"n1": Lrm("active", "active", LATER)}
+    status = manager(states, timestamp=LATER, nodes={"n1": node}, lrms=lrms, disarmed=disarmed)
+    cluster = dict(manager=status, wanted={"vm:101": "stopped", "vm:902": "ignored"})
+    return condition.ask(fake_observer(cluster=cluster)).verdict
 
 
 CONDITIONS = {
-    "home": lambda: upkeep.home(cast("Guests", OneGuest(("vm:101",))), BEFORE),
-    "settled": lambda: upkeep.settled(cast("Guests", OneGuest(("vm:101",))), BEFORE),
-    "ha_working": lambda: upkeep.ha_working(cast("Nodes", [SimpleNamespace(name="n1")])),
+    "home": lambda: upkeep.home(Guests([guest()]), BEFORE),
+    "settled": lambda: upkeep.settled(Guests([guest()]), BEFORE),
+    "ha_working": lambda: upkeep.ha_working(Nodes([fake_node()])),
     "nobody_moves": ha.nobody_moves,
 }
 

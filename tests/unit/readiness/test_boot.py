@@ -2,18 +2,12 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-from typing import Any, cast
-
 import pytest
+from fake_site import fake_node, fake_observer, printed
 
-from pytest_pveha.clock import LiveClock
 from pytest_pveha.handles import boot
-from pytest_pveha.handles.node import Node
-from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.boot import comes_back, starts_all
 from pytest_pveha.terms.finding import Finding
-from pytest_pveha.wire.ssh import CommandResult
 
 FSTAB = """\
 # <file system> <mount point> <type> <options> <dump> <pass>
@@ -28,12 +22,9 @@ MOUNTS = "/dev/mapper/pve-root / ext4 rw,relatime 0 0\n/dev/sda2 /boot/efi vfat 
 
 def asked(fstab: str, *, waits: int = 2) -> tuple[Finding, ...]:
     """The findings of a node with that /etc/fstab, on which cmp ends with that status."""
-    good, bad, now = "pveha  answered\n", "pveha  failed\n", LiveClock().now()
+    good, bad = "pveha  answered\n", "pveha  failed\n"
     said = f"{bad if waits == 2 else good}{bad if waits else good}{fstab}{good}{MOUNTS}{good}"
-    ssh = SimpleNamespace(run=lambda line, **_: CommandResult(0, said.encode(), b"", now, now))
-    node = Node("n1", cast("Any", ssh), None, LiveClock(), ())
-    site = SimpleNamespace(clock=LiveClock(), cluster=SimpleNamespace(proxmox=True), nodes=[node])
-    answer = comes_back.ask(cast("Observer", SimpleNamespace(site=site)))
+    answer = comes_back.ask(fake_observer(nodes=[fake_node(ssh=printed(said))]))
     assert answer.verdict == ("no" if answer.findings else "yes")
     return answer.findings
 
@@ -68,7 +59,6 @@ def test_a_disk_that_the_boot_waits_for_is_named(line: str, lost: str) -> None:
 def test_an_ordering_cycle_fails_only_with_a_unit_of_the_cluster(
     unit: str, code: str, level: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(boot, "circles", lambda node, deadline: [("a.service", "b.service"), ("own.service", unit)])
-    site = SimpleNamespace(clock=LiveClock(), cluster=SimpleNamespace(proxmox=True), nodes=[SimpleNamespace(name="n1")])
-    (found,) = starts_all.ask(cast("Observer", SimpleNamespace(site=site))).findings
+    monkeypatch.setattr(boot, "circles", lambda *_: [("a.service", "b.service"), ("own.service", unit)])
+    (found,) = starts_all.ask(fake_observer(nodes=["n1"])).findings
     assert (found.code, found.level, found.subject) == (code, level, "n1")

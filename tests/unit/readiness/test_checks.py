@@ -5,21 +5,17 @@ from __future__ import annotations
 import importlib
 from collections.abc import Iterator
 from pathlib import Path
-from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any
 
 import pytest
+from fake_site import fake_observer
 
-from pytest_pveha.clock import LiveClock
 from pytest_pveha.handles.layout import Layout
 from pytest_pveha.observe.answer import yes
-from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import PARTS, REGISTERED, Check, check
 from pytest_pveha.readiness.checks import checks_about, run_checks
 
 ROOT = Path(__file__).parents[3]
-BARE: dict[str, Any] = {"served": {}, "has_ceph": False, "backups": None, "pbs": None, "layout": Layout()}
-"""A site that has none of what some sites lack."""
 
 
 @pytest.fixture
@@ -31,8 +27,7 @@ def empty(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def asked_at(**site: Any) -> list[str]:
     """The checks that the gate asks at a site that has these."""
-    there = SimpleNamespace(**{**BARE, **site}, nodes=(), clock=LiveClock())
-    return [finding.check.name for finding in run_checks(cast("Observer", SimpleNamespace(site=there)))]
+    return [finding.check.name for finding in run_checks(fake_observer(nodes=(), **site))]
 
 
 @pytest.mark.usefixtures("empty")
@@ -44,7 +39,7 @@ def test_a_site_is_asked_only_about_what_it_has() -> None:
     assert asked_at() == everywhere
     assert asked_at(served={"vault": True}) == [*everywhere, "storage servers"]
     assert asked_at(has_ceph=True) == [*everywhere, "ceph"]
-    assert asked_at(backups=object(), pbs=object()) == [*everywhere, "backups", "backup server"]
+    assert asked_at(backups={}, pbs={}) == [*everywhere, "backups", "backup server"]
     assert asked_at(layout=Layout(rooms={"a": ("n1",), "b": ("n2",)})) == [*everywhere, "rooms"]
 
 

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter
-from types import SimpleNamespace
-from typing import Any, cast
 
+from fake_site import fake_observer
+
+from pytest_pveha.handles.cluster import Rules
 from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.readiness.check import PARTS, by_subject
 from pytest_pveha.readiness.checks import checks_about
@@ -32,13 +33,11 @@ def test_each_subject_has_one_finding() -> None:
 
 def test_a_guest_with_an_unknown_rule_is_not_hidden_by_another_guest() -> None:
     """Each finding refuses only the faults of its own guest, so both must be there."""
-    rules = SimpleNamespace(candidates=dict, untold=lambda: {"vm:102": "rule r has an unknown key"})
-    cluster = SimpleNamespace(ha_rules=lambda deadline: rules)
-    site = SimpleNamespace(cluster=cluster, clock=SimpleNamespace(deadline=lambda seconds: None))
+    rules = Rules({"r": {"type": "of-the-future", "resources": "vm:102"}}, None, {"vm:101": {}, "vm:102": {}})
 
     def ask(may: Places) -> Answer:
         return unless([TIED(sid) for sid in ("vm:101", "vm:102") if may.get(sid, True)], yes(""))
 
-    answer = wherever_allowed(cast("Any", SimpleNamespace(site=site)), ask)
+    answer = wherever_allowed(fake_observer(cluster=dict(ha_rules=rules)), ask)
     found = [(one.code, one.subject, one.level) for one in answer.findings]
     assert found == [("tied", "vm:101", "fail"), ("places-unknown", "vm:102", "unknown")]

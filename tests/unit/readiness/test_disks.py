@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-from typing import Any, cast
-
 import pytest
+from fake_site import fake_node, fake_observer
 
 from pytest_pveha.handles.cluster import Rules
 from pytest_pveha.handles.guest_devices import hardware
 from pytest_pveha.handles.replication import Job
 from pytest_pveha.handles.storages import Defined, Found
-from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.readiness.storage import disks, pools_whole, room
 
@@ -27,31 +24,19 @@ LISTED = "Volid                 Format Type Size VMID\nbackups:iso/there.iso iso
 """``pvesm list`` on every node."""
 
 
-class Nodes(dict[str, Any]):
-    """Nodes by name."""
-
-    names = NODES
-
-
 def asked(config: dict[str, str], *jobs: Job, strict: str = "") -> tuple[str, str]:
     """The answer where vm:101 has that configuration, runs on n1 and may run on any node, or on those of a rule."""
     rule = {"type": "node-affinity", "resources": "vm:101", "nodes": strict, "strict": "1"}
-    site = SimpleNamespace(
-        clock=SimpleNamespace(deadline=lambda seconds: None),
-        cluster=SimpleNamespace(
-            ha_rules=lambda deadline: Rules({"r": rule} if strict else {}, None, {"vm:101": {}}),
-            hardware=lambda sid, node, deadline: hardware(config),
+    observer = fake_observer(
+        nodes=[fake_node(name, command=LISTED) for name in NODES],
+        cluster=dict(ha_rules=Rules({"r": rule} if strict else {}, None, {"vm:101": {}}), hardware=hardware(config)),
+        storages=dict(
+            defined=STORAGES,
+            found=lambda node: {name: Found(one.on(node), True, 1, 0) for name, one in STORAGES.items()},
         ),
-        storages=SimpleNamespace(
-            defined=lambda deadline: STORAGES,
-            found=lambda node, deadline: {name: Found(one.on(node), True, 1, 0) for name, one in STORAGES.items()},
-        ),
-        replication=SimpleNamespace(jobs=lambda deadline: {job.id: job for job in jobs}),
-        guests=(SimpleNamespace(sid="vm:101"),),
-        nodes=Nodes((name, SimpleNamespace(command=lambda deadline, *words: LISTED)) for name in NODES),
+        replication=dict(jobs={job.id: job for job in jobs}),
     )
-    manager: Any = SimpleNamespace(services={"vm:101": SimpleNamespace(node="n1")})
-    answer = disks.ask(cast("Observer", SimpleNamespace(site=site, look=lambda: SimpleNamespace(manager=manager))))
+    answer = disks.ask(observer)
     assert {finding.subject for finding in answer.findings} <= {"vm:101"}
     return answer.verdict, "; ".join(finding.details for finding in answer.findings)
 
@@ -89,24 +74,14 @@ def test_what_a_running_guest_does_not_notice(drive: str, saw: str) -> None:
 
 
 def told_by(check: Check, *, pools: dict[str, str], **full: float) -> tuple[str, str]:
-    """What the check says of two nodes with these pools, on the second of which storages are so full."""
+    """Check two nodes with these pools. ``full`` is the used share of each storage on n2."""
 
-    def found(node: str, deadline: object) -> dict[str, Found]:
+    def found(node: str) -> dict[str, Found]:
         parts = {name: full.get(name.replace("-", "_"), 0.5) if node == "n2" else 0.5 for name in SIZED}
         return {name: Found(True, True, 1000, round(1000 * part), SIZED[name].content) for name, part in parts.items()}
 
-    shown = SIZED if pools or full else {}
-    site = SimpleNamespace(
-        clock=SimpleNamespace(deadline=lambda seconds: None),
-        cluster=SimpleNamespace(proxmox=True),
-        nodes=SimpleNamespace(names=NODES),
-        storages=SimpleNamespace(
-            defined=lambda deadline: shown,
-            found=lambda node, deadline: found(node, deadline) if shown else {},
-            pools=lambda node, deadline: pools,
-        ),
-    )
-    answer = check.ask(cast("Observer", SimpleNamespace(site=site)))
+    storages = dict(defined=SIZED, found=found) if pools or full else dict(defined={}, found={})
+    answer = check.ask(fake_observer(nodes=NODES, storages=dict(storages, pools=pools)))
     return answer.verdict, answer.saw
 
 
@@ -142,7 +117,7 @@ def test_a_storage_that_is_nearly_full_is_named(full: dict[str, float], verdict:
     ],
 )
 def test_a_pool_that_lacks_a_disk_is_named(pools: dict[str, str], verdict: str, saw: str) -> None:
-    """It serves on, and the next disk takes it all; none that is told of is not fine."""
+    """A degraded pool is lost with its next disk. An empty list of pools proves nothing."""
     told = told_by(pools_whole, pools=pools)
     assert (told[0], saw in told[1]) == (verdict, True), told
 

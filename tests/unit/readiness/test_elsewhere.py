@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-from typing import Any, cast
 from unittest.mock import ANY
 
 import pytest
+from fake_site import fake_node, fake_observer, printed
 
 from pytest_pveha.handles.cluster import Rules
 from pytest_pveha.handles.guest_devices import hardware
+from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.processor_types import LEVELS, needed_features
-from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.elsewhere import needs
 
 LINKS = """\
@@ -34,19 +33,15 @@ GUESTS = """\
 """
 
 
-class Node:
-    """Has those bridges beside vmbr0, and the hook script or not."""
-
-    def __init__(self, name: str, *bridges: str, hook: bool = False, links: str = LINKS, path: str = "") -> None:
-        self.name = name
-        self.ssh = SimpleNamespace(
-            run=lambda line, **_: SimpleNamespace(exit_status=0 if line.split()[-1] == path else 2, stderr=b"")
-        )
-        self._links = links + "".join(f"{at}: {each}: <BROADCAST,UP> mtu 1500\n" for at, each in enumerate(bridges, 5))
-        self._volumes = VOLUMES if hook else VOLUMES.split("\n")[0] + "\n"
-
-    def command(self, deadline: object, *words: str) -> str:
-        return {"ip": self._links, "cat": "/dev/sda3 / ext4 rw 0 0\n"}.get(words[0], self._volumes)
+def node(name: str, *bridges: str, hook: bool = False, links: str = LINKS, path: str = "") -> Node:
+    """Return a node that has these bridges besides vmbr0, that path, and perhaps the hook script."""
+    links += "".join(f"{at}: {each}: <BROADCAST,UP> mtu 1500\n" for at, each in enumerate(bridges, 5))
+    volumes = VOLUMES if hook else VOLUMES.split("\n")[0] + "\n"
+    return fake_node(
+        name,
+        ssh=lambda command: printed(status=0 if command.split()[-1] == path else 2),
+        command=lambda *words: {"ip": links, "cat": "/dev/sda3 / ext4 rw 0 0\n"}.get(words[0], volumes),
+    )
 
 
 PROCESSORS = {"n1": (32, LEVELS["x86-64-v4"] | {"rtm"}), "n2": (8, LEVELS["x86-64-v2-AES"])}
@@ -57,27 +52,19 @@ def asked(config: dict[str, str], *nodes: Node, strict: str = "", lxc: tuple[str
     """The answer where vm:101 has that configuration, and a strict rule binds it to those nodes, if any."""
     rule = {"type": "node-affinity", "resources": "vm:101", "nodes": strict, "strict": "1"}
     rules = Rules({"r": rule} if strict else {}, None, {"vm:101": {}})
-    cluster = SimpleNamespace(
-        ha_rules=lambda deadline: rules,
-        hardware=lambda sid, node, deadline: hardware(config, [line.partition(": ")[::2] for line in lxc]),
-        processor=lambda node, deadline: PROCESSORS[node],
-        machines=lambda node, deadline: MACHINES[node],
-        mapped=lambda kind, deadline: {
+    cluster = dict(
+        ha_rules=rules,
+        hardware=hardware(config, [line.partition(": ")[::2] for line in lxc]),
+        processor=lambda node: PROCESSORS[node],
+        machines=lambda node: MACHINES[node],
+        mapped=lambda kind: {
             "pci": {"gpu": frozenset({"n1"})},
             "dir": {"logs": frozenset(PROCESSORS)},
             "usb": {"key": frozenset(PROCESSORS)},
         }[kind],
-        broken_mappings=lambda kind, node, deadline: {"key"} if (kind, node) == ("usb", "n2") else set(),
+        broken_mappings=lambda kind, node: frozenset({"key"} if (kind, node) == ("usb", "n2") else ()),
     )
-    there: Any = type("Nodes", (dict,), {"names": tuple(node.name for node in nodes)})
-    site = SimpleNamespace(
-        clock=SimpleNamespace(deadline=lambda seconds: None),
-        cluster=cluster,
-        guests=(SimpleNamespace(sid="vm:101"),),
-        nodes=there({node.name: node for node in nodes}),
-    )
-    view = SimpleNamespace(manager=SimpleNamespace(services={"vm:101": SimpleNamespace(node="n1")}))
-    answer = needs.ask(cast("Observer", SimpleNamespace(site=site, look=lambda: view)))
+    answer = needs.ask(fake_observer(nodes=nodes, cluster=cluster))
     code = {"no": "needs", "cant_tell": "token-lacks-right"}.get(answer.verdict)
     assert [(found.code, found.subject) for found in answer.findings] == ([(code, "vm:101")] if code else [])
     return answer.verdict, answer.findings[0].details if code == "needs" else answer.saw
@@ -89,13 +76,13 @@ def asked(config: dict[str, str], *nodes: Node, strict: str = "", lxc: tuple[str
 )
 def test_what_every_node_has_is_no_trouble(config: dict[str, str]) -> None:
     """A card without a bridge goes through the node itself."""
-    assert asked(config, Node("n1"), Node("n2"))[0] == "yes"
+    assert asked(config, node("n1"), node("n2"))[0] == "yes"
 
 
 def test_a_bridge_that_one_node_lacks_is_named() -> None:
     """Containers name theirs alike; where a strict rule keeps the guest away nothing is lacking."""
     config = {"net0": "virtio=BC:24:11:00:00:01,bridge=vmbr0", "net1": "name=eth1,bridge=vmbr9,type=veth"}
-    nodes = (Node("n1", "vmbr9"), Node("n2"))
+    nodes = (node("n1", "vmbr9"), node("n2"))
     assert asked(config, *nodes) == ("no", "it needs bridge vmbr9, missing on n2")
     assert asked(config, *nodes, strict="n1")[0] == "yes"
 
@@ -103,8 +90,8 @@ def test_a_bridge_that_one_node_lacks_is_named() -> None:
 def test_a_hook_script_that_one_node_lacks_is_named() -> None:
     """On a local storage each node has its own copy, or none."""
     config = {"hookscript": HOOK}
-    assert asked(config, Node("n1", hook=True), Node("n2", hook=True))[0] == "yes"
-    assert asked(config, Node("n1", hook=True), Node("n2")) == (
+    assert asked(config, node("n1", hook=True), node("n2", hook=True))[0] == "yes"
+    assert asked(config, node("n1", hook=True), node("n2")) == (
         "no",
         f"it needs hook script {HOOK}, missing on n2",
     )
@@ -116,7 +103,7 @@ VIRTIOFS = {"args": f"-chardev socket,id=fs0,path={SOCKET} -device vhost-user-fs
 
 def test_a_socket_that_the_hook_script_may_create_is_no_obstacle() -> None:
     """It exists only where the VM runs. Without a hook script, nothing creates it."""
-    nodes = Node("n1", hook=True, path=SOCKET), Node("n2", hook=True)
+    nodes = node("n1", hook=True, path=SOCKET), node("n2", hook=True)
     verdict, saw = asked(VIRTIOFS | {"hookscript": HOOK}, *nodes)
     assert verdict == "yes"
     assert SOCKET in saw
@@ -146,14 +133,14 @@ def test_lines_for_lxc_block_only_if_the_start_fails_or_data_stays_behind(
     lines: tuple[str, ...], first: str, second: str, verdict: str
 ) -> None:
     """``first`` and ``second`` are the paths that the container's node and the other node have."""
-    assert asked({}, Node("n1", path=first), Node("n2", path=second), lxc=lines)[0] == verdict
+    assert asked({}, node("n1", path=first), node("n2", path=second), lxc=lines)[0] == verdict
 
 
 def test_a_file_for_cloud_init_that_one_node_lacks_is_named() -> None:
     """It is read whenever the drive is made, at each start; without such a drive nobody reads it."""
     drive = {"ide2": "vault:vm-101-cloudinit,media=cdrom"}
     config = {"cicustom": f"user={HOOK},network={HOOK}"}
-    nodes = Node("n1", hook=True), Node("n2")
+    nodes = node("n1", hook=True), node("n2")
     assert asked({**config, **drive}, *nodes) == ("no", f"it needs cloud-init file {HOOK}, missing on n2")
     assert asked(config, *nodes)[0] == "yes"
 
@@ -161,9 +148,9 @@ def test_a_file_for_cloud_init_that_one_node_lacks_is_named() -> None:
 def test_a_bridge_without_a_link_is_named() -> None:
     """Its card's cable is out, and guests' own cards lead nowhere; where no node's bridge leads out that is meant."""
     config = {"net0": "virtio=BC:24:11:00:00:01,bridge=vmbr0"}
-    pulled = Node("n2", links=PULLED + GUESTS)
-    assert asked(config, Node("n1"), pulled) == ("no", "it needs a link behind bridge vmbr0, missing on n2")
-    assert asked(config, Node("n1", links=PULLED), pulled)[0] == "yes"
+    pulled = node("n2", links=PULLED + GUESTS)
+    assert asked(config, node("n1"), pulled) == ("no", "it needs a link behind bridge vmbr0, missing on n2")
+    assert asked(config, node("n1", links=PULLED), pulled)[0] == "yes"
 
 
 @pytest.mark.parametrize(
@@ -195,18 +182,18 @@ def test_a_bridge_without_a_link_is_named() -> None:
 def test_what_keeps_a_guest_from_starting_on_a_smaller_node(config: dict[str, str], lacks: str) -> None:
     """QEMU is not started with more processors than there are, nor with what they cannot do; a container is."""
     told = ("no", f"it needs {lacks}, missing on n2") if lacks else ("yes", ANY)
-    assert asked(config, Node("n1"), Node("n2")) == told
+    assert asked(config, node("n1"), node("n2")) == told
 
 
 def test_more_processors_than_its_own_node_has_keep_a_guest_from_starting_anywhere() -> None:
     """It runs on with what it had before somebody changed its configuration."""
     lacks = "it needs 64 processors, missing on"
-    assert asked({"cores": "64"}, Node("n1"), Node("n2")) == ("no", f"{lacks} n1; {lacks} n2")
+    assert asked({"cores": "64"}, node("n1"), node("n2")) == ("no", f"{lacks} n1; {lacks} n2")
 
 
 def test_a_mapping_that_is_not_shown_is_no_answer() -> None:
     """PVE leaves out what the token may not see."""
-    verdict, saw = asked({"hostpci0": "mapping=other"}, Node("n1"))
+    verdict, saw = asked({"hostpci0": "mapping=other"}, node("n1"))
     assert (verdict, "pci mapping other" in saw) == ("cant_tell", True)
 
 

@@ -1,37 +1,28 @@
-"""What the gate asks of corosync's times, of HA's rules and of its services, one answer at a time."""
+"""The readiness checks of corosync's timeouts, HA rules and HA services."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
-from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any, NoReturn
 
 import pytest
+from fake_site import NODES, SOON, fake_api, fake_node, fake_observer, guest, manager, rows
 
-from pytest_pveha.clock import Instant
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, Unreachable
 from pytest_pveha.handles.agent import AgentAway
-from pytest_pveha.handles.cluster import Cluster, Exchange, Manager, Rules, Service, Totem
+from pytest_pveha.handles.cluster import Cluster, Rules, Totem
 from pytest_pveha.handles.corosync import Ring
-from pytest_pveha.handles.guest import Guest
 from pytest_pveha.handles.ha_homes import homes
-from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.answer import Answer
-from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.checks import CHECKS
 from pytest_pveha.readiness.cluster import brought_home
 from pytest_pveha.readiness.silent import each_node_asked
 
-NODES = ("n1", "n2", "n3")
-CLOCK = SimpleNamespace(
-    now=lambda: SimpleNamespace(mono=0), deadline=lambda seconds: SimpleNamespace(remaining=lambda: seconds)
-)
-
 
 def ask(name: str, **site: Any) -> Answer:
     check = next(check for check in (*CHECKS, brought_home) if check.name == name)
-    return check.ask(cast("Observer", SimpleNamespace(site=SimpleNamespace(clock=CLOCK, **site), **site)))
+    return check.ask(fake_observer(**site))
 
 
 def said(token: int, consensus: int) -> str:
@@ -43,11 +34,8 @@ def said(token: int, consensus: int) -> str:
 
 
 def times(consensus: float | None = None, **texts: str) -> Answer:
-    nodes = [SimpleNamespace(name=name, command=lambda *words, text=text: text) for name, text in texts.items()]
-    cluster = SimpleNamespace(
-        votes=lambda deadline: dict.fromkeys(NODES, 1),
-        totem=lambda deadline, count: Totem(3.65 if count == 3 else 0, consensus),
-    )
+    nodes = [fake_node(name, command=text) for name, text in texts.items()]
+    cluster = dict(votes=dict.fromkeys(NODES, 1), totem=lambda nodes: Totem(3.65 if nodes == 3 else 0, consensus))
     return ask("times", nodes=nodes, cluster=cluster)
 
 
@@ -82,24 +70,18 @@ def test_a_node_without_its_times_is_told_with_what_to_type(told: str) -> None:
 
 
 def services(**states: str) -> Answer:
-    """What is said of resources in these states: the manager lists none that is ignored, and has a disabled one stopped
-    (pve-ha-manager 5.2, Manager.pm)."""
+    """Check resources in these states.
+
+    The manager omits ignored ones, and lists disabled ones as stopped (pve-ha-manager 5.2, Manager.pm).
+    """
     told = {sid.replace("_", ":"): state for sid, state in states.items()}
     wanted = {sid: state if state in ("ignored", "disabled") else "started" for sid, state in told.items()}
-    rows = {
-        sid: Service("stopped" if state == "disabled" else state, "n1", True)
+    listed = {
+        sid: "stopped" if state == "disabled" else state
         for sid, state in told.items()
         if state not in ("ignored", "queued")
     }
-    now = Instant(0, 0)
-    manager = Manager("n1", 0, {}, rows, {}, True, Exchange(now, now, "n1"))
-    sids = ("vm:101", "vm:102")
-    check = next(check for check in CHECKS if check.name == "services")
-    cluster = SimpleNamespace(guests=lambda deadline: {}, wanted=lambda deadline: wanted)
-    site = SimpleNamespace(clock=CLOCK, cluster=cluster, guests=SimpleNamespace(sids=sids))
-    return check.ask(
-        cast("Observer", SimpleNamespace(site=site, look=lambda: SimpleNamespace(manager=manager, trouble="")))
-    )
+    return ask("services", guests=("vm:101", "vm:102"), cluster=dict(manager=manager(listed), wanted=wanted))
 
 
 def found(answer: Answer) -> list[tuple[str, str]]:
@@ -138,8 +120,7 @@ def ruled(**rule: str) -> Rules:
 )
 def test_a_rule_for_a_node_that_is_not_there_is_named(rule: Mapping[str, str], verdict: str) -> None:
     """A node that was taken out, or misspelt, in a rule that is in force."""
-    cluster = SimpleNamespace(ha_rules=lambda deadline: ruled(**rule))
-    answer = ask("rules", cluster=cluster, guests=(), nodes=SimpleNamespace(names=NODES))
+    answer = ask("rules", cluster=dict(ha_rules=ruled(**rule)))
     assert answer.verdict == verdict
     if verdict == "no":
         assert "rule ha-rule-1 names n9, which doesn't exist" in answer.saw
@@ -149,8 +130,7 @@ def test_a_group_for_a_node_that_is_not_there_is_named_where_it_is_used() -> Non
     """Before PVE 9; a group that no service is in binds nobody."""
     groups = {"old": {"nodes": "n9"}, "used": {"nodes": "n8,n1"}}
     rules = Rules(None, groups, {"vm:101": {"group": "used"}})
-    cluster = SimpleNamespace(ha_rules=lambda deadline: rules)
-    answer = ask("rules", cluster=cluster, guests=(), nodes=SimpleNamespace(names=NODES))
+    answer = ask("rules", cluster=dict(ha_rules=rules))
     assert (answer.verdict, answer.saw) == ("no", "group used names n8, which doesn't exist")
 
 
@@ -167,12 +147,10 @@ def test_a_rule_that_ha_leaves_aside_is_named_and_binds_nobody() -> None:
         "errors": {"resources": ["resource 'vm:101' is already used in another node affinity rule"]},
     }
     tables = {"/cluster/ha/rules": [row], "/cluster/ha/groups": [], "/cluster/ha/resources": [{"sid": "vm:101"}]}
-    api = SimpleNamespace(get=lambda path, **asked: SimpleNamespace(value=tables[path]))
-    rules = Cluster(cast("Any", api)).ha_rules(cast("Any", None))
+    rules = Cluster(fake_api(tables)).ha_rules(SOON)
     assert rules.candidates() == {}
     assert homes(rules, NODES) == {"vm:101": frozenset()}
-    cluster = SimpleNamespace(ha_rules=lambda deadline: rules)
-    answer = ask("rules", cluster=cluster, guests=(), nodes=SimpleNamespace(names=NODES))
+    answer = ask("rules", cluster=dict(ha_rules=rules))
     assert answer.verdict == "no"
     assert "HA ignores rule ha-rule-1: resource 'vm:101' is already used" in answer.saw
 
@@ -196,24 +174,18 @@ def test_a_rule_that_does_not_bring_a_guest_where_it_should_be_is_named(
     rules: Rules, preferred: str | None, told: str
 ) -> None:
     """Rules of PVE 9, whose failback is the resource's, and groups before."""
-    guests = (SimpleNamespace(sid="vm:101", preferred_node=preferred),)
-    cluster = SimpleNamespace(ha_rules=lambda deadline: rules)
-    answer = ask("homes", cluster=cluster, guests=guests, nodes=SimpleNamespace(names=NODES))
+    answer = ask("homes", cluster=dict(ha_rules=rules), guests=[guest("vm:101", preferred)])
     wanted = [("vm:101", "warning", {"node": preferred}, told)] if told else []
     assert [(one.subject, one.level, one.fields, one.details) for one in answer.findings] == wanted
 
 
 def test_a_lock_that_holds_a_service_up_is_named() -> None:
     """Seen on PVE 9.2: after a power loss in mid-migration HA can neither start nor move the guest."""
-    now = Instant(0, 0)
-    manager = Manager("n1", 0, {}, {"vm:101": Service("migrate", "n1", True)}, {}, True, Exchange(now, now, "n1"))
-    cluster = SimpleNamespace(
-        guests=lambda deadline: {"vm:101": SimpleNamespace(lock="migrate")},
-        wanted=lambda deadline: {"vm:101": "started"},
+    cluster = dict(
+        manager=manager({"vm:101": "migrate"}), guests=rows("vm:101", lock="migrate"), wanted={"vm:101": "started"}
     )
-    site = SimpleNamespace(clock=CLOCK, cluster=cluster, guests=SimpleNamespace(sids=("vm:101",)))
     check = next(check for check in CHECKS if check.name == "services")
-    answer = check.ask(cast("Observer", SimpleNamespace(site=site, look=lambda: SimpleNamespace(manager=manager))))
+    answer = check.ask(fake_observer(cluster=cluster))
     assert [(one.subject, one.details) for one in answer.findings] == [("vm:101", "migrate, locked (migrate)")]
     assert "qm unlock" in check.advice
 
@@ -230,8 +202,7 @@ def test_a_lock_that_holds_a_service_up_is_named() -> None:
 )
 def test_a_node_that_would_not_join_after_a_boot_is_named(addresses: set[str], verdict: str, told: str) -> None:
     """pmxcfs takes the first address that is not a loopback's, and does not start without one."""
-    nodes = [SimpleNamespace(name="n1", named_at=lambda deadline: frozenset(addresses))]
-    answer = ask("own-names", nodes=nodes, cluster=SimpleNamespace(proxmox=True))
+    answer = ask("own-names", nodes=[fake_node(named_at=frozenset(addresses))])
     assert found(answer) == ([("own-names", "n1")] if verdict == "no" else [])
     assert told in answer.saw
 
@@ -239,11 +210,7 @@ def test_a_node_that_would_not_join_after_a_boot_is_named(addresses: set[str], v
 def test_a_node_whose_disk_is_full_is_named() -> None:
     """Its corosync would end with the next membership."""
     left = {"n1": 2**30, "n2": 100 * 2**20, "n3": 0}
-    nodes = [
-        SimpleNamespace(name=name, disk=SimpleNamespace(room=lambda folder, deadline, free=free: free))
-        for name, free in left.items()
-    ]
-    answer = ask("room", nodes=nodes)
+    answer = ask("room", nodes=[fake_node(name, disk=dict(room=free)) for name, free in left.items()])
     assert (answer.verdict, answer.saw) == ("no", "n2 has 100 MiB left; n3 has 0 MiB left")
 
 
@@ -252,40 +219,28 @@ def test_home_is_the_best_node_that_there_is() -> None:
     assert homes(ruled(nodes="n1:2,n9:3,n2:1"), NODES) == {"vm:101": frozenset({"n1"})}
 
 
-class Silent:
-    """A connection on which nobody answers, or we are not let in."""
-
-    def __init__(self, error: SiteError) -> None:
-        self.asked = 0
-        self.error = error
-
-    def run(self, line: str, *, deadline: object, **how: object) -> object:
-        del line, deadline, how
-        self.asked += 1
-        raise self.error
-
-
 @pytest.mark.parametrize(
     ("error", "times"), [(Unreachable("n1: no"), 1), (AuthRefused("n1: no"), 1), (ProtocolError("n1: no"), 4)]
 )
 def test_a_silent_node_is_waited_for_once(error: SiteError, times: int) -> None:
-    """Every later question fails at once and with the same words; afterwards it is asked again.
+    """While the checks run, later questions fail at once with the same error, unless the node did reply."""
+    commands: list[str] = []
 
-    One that answered, though not with a boot id, is asked on.
-    """
-    line = Silent(error)
-    node = Node("n1", cast("Any", line), None, cast("Any", CLOCK), ())
-    clock = SimpleNamespace(deadline=CLOCK.deadline, spawn=lambda name, body: SimpleNamespace(join=body))
-    observer = cast("Observer", SimpleNamespace(site=SimpleNamespace(clock=clock, nodes=[node])))
+    def run(command: str) -> NoReturn:
+        commands.append(command)
+        raise error
+
+    node = fake_node(ssh=run)
+    observer = fake_observer(nodes=[node])
     with each_node_asked(observer) as said_by, each_node_asked(observer):
         assert said_by["n1"] is error
         for _ in range(3):
             with pytest.raises(type(error), match="n1: no"):
-                node.host_name(cast("Any", None))
-        assert line.asked == times + (times > 1)  # the nested look asks that one, too
+                node.host_name(SOON)
+        assert len(commands) == times + (times > 1)  # the nested look asks that one, too
     with pytest.raises(type(error)):
-        node.host_name(cast("Any", None))
-    assert line.asked == times + (times > 1) + 1
+        node.host_name(SOON)
+    assert len(commands) == times + (times > 1) + 1
 
 
 @pytest.mark.parametrize(
@@ -302,26 +257,8 @@ def test_a_silent_node_is_waited_for_once(error: SiteError, times: int) -> None:
     ],
     ids=["answers", "away", "refused"],
 )
-def test_who_is_asked_inside_must_answer_before_anything_is_broken(
-    agent: SiteError | None, verdict: str, saw: str
-) -> None:
-    """Only who was asked is counted: a guest without any probe has not answered."""
-
-    def ping(deadline: object) -> None:
-        if agent is not None:
-            raise agent
-
-    cluster = SimpleNamespace(
-        guests=lambda deadline: {"vm:101": SimpleNamespace(node="n1")},
-        membership=lambda deadline: SimpleNamespace(online={"n1": True}, quorate=True),
-    )
-    services = dict.fromkeys(("vm:101", "vm:102"), SimpleNamespace(state="started"))
-    answer = ask(
-        "answering",
-        look=lambda: SimpleNamespace(manager=SimpleNamespace(services=services)),
-        cluster=cluster,
-        guests=(Guest("vm:101", "gold", None, (), agent=True), Guest("vm:102", "gold", None, ())),
-        inside=lambda sid, node: SimpleNamespace(ping=ping),
-    )
+def test_guest_agents_must_respond_before_a_fault(agent: SiteError | None, verdict: str, saw: str) -> None:
+    """A guest without any probe doesn't count as responding."""
+    answer = ask("answering", guests=[guest(agent=True), "vm:102"], inside=dict(ping=agent))
     assert (answer.verdict, answer.saw.endswith(saw)) == (verdict, True)
     assert found(answer) == ([] if agent is None else [("answering", "vm:101")])

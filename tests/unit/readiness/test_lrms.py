@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-from typing import cast
-
 import pytest
+from fake_site import fake_node, fake_observer
 
-from pytest_pveha.clock import SECOND, Instant, LiveClock
+from pytest_pveha.clock import SECOND, Instant
 from pytest_pveha.handles.cluster import Exchange, Lrm, Manager, Service
 from pytest_pveha.handles.node import ClockOffset
 from pytest_pveha.observe.clocks import wrong_clock
@@ -18,16 +16,9 @@ STAMP = 1795811098
 
 
 def looking_at(manager: Manager, **ahead: float) -> Observer:
-    """An observer of a site with that status, and the node n3. The clocks of these nodes are that far ahead."""
-
-    class Nodes:
-        names = ("n3", *ahead.keys() - {"n3"})
-
-        def __getitem__(self, name: str) -> SimpleNamespace:
-            return SimpleNamespace(clock_offset=lambda deadline: ClockOffset(ahead.get(name, 0.0), 0.01))
-
-    site = SimpleNamespace(nodes=Nodes(), clock=LiveClock())
-    return cast("Observer", SimpleNamespace(site=site, look=lambda: SimpleNamespace(manager=manager, trouble="")))
+    """Return an observer of n3 and of the nodes whose clocks are that many seconds ahead."""
+    nodes = [fake_node(name, clock_offset=ClockOffset(by, 0.01)) for name, by in {"n3": 0.0, **ahead}.items()]
+    return fake_observer(nodes=nodes, cluster=dict(manager=manager))
 
 
 def verdict(lrm: Lrm, *, busy: bool, master_silent: int = 5) -> str:

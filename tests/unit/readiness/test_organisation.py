@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from datetime import UTC, date, datetime
 from pathlib import Path
-from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any
 
 import pytest
+from fake_site import ManualClock, fake_observer
 from inventory_texts import SIMULATED
 
-from pytest_pveha.clock import SECOND, Instant
 from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness import organisation
@@ -21,9 +20,7 @@ DAY = 86400.0
 
 
 def at(moment: datetime) -> Observer:
-    """Eyes of which only the clock is asked."""
-    now = Instant(0, round(moment.timestamp()) * SECOND)
-    return cast("Observer", SimpleNamespace(site=SimpleNamespace(clock=SimpleNamespace(now=lambda: now))))
+    return fake_observer(clock=ManualClock(utc=moment.timestamp()))
 
 
 def site(tmp_path: Path, more: str = "") -> InventoryFile:

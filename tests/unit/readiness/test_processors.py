@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-from typing import Any, cast
-
 import pytest
+from fake_site import fake_observer
 
-from pytest_pveha.handles.cluster import Rules
 from pytest_pveha.handles.guest_devices import hardware
 from pytest_pveha.readiness import alike
 
@@ -31,19 +28,10 @@ INTEL, AMD = "vmx hle rtm mpx pcid invpcid", "svm sse4a misalignsse sha_ni"
 def test_features_that_the_other_node_lacks_are_named(cpu: str, home: str, other: str, lacking: str) -> None:
     """Flags of microcode, firmware settings and power management don't count."""
     flags = {"n1": home, "n2": other}
-    cluster = SimpleNamespace(
-        processor=lambda node, deadline: (8, frozenset(f"{COMMON} {flags[node]}".split())),
-        ha_rules=lambda deadline: Rules({}, None, {}),
-        hardware=lambda sid, node, deadline: hardware({"cpu": cpu}),
+    cluster = dict(
+        processor=lambda node: (8, frozenset(f"{COMMON} {flags[node]}".split())), hardware=hardware({"cpu": cpu})
     )
-    site = SimpleNamespace(
-        clock=SimpleNamespace(deadline=lambda seconds: None),
-        cluster=cluster,
-        guests=SimpleNamespace(sids=("vm:101",)),
-        nodes=SimpleNamespace(names=tuple(flags)),
-    )
-    view = SimpleNamespace(manager=SimpleNamespace(services={"vm:101": SimpleNamespace(node="n1")}))
-    answer = alike._processors.ask(cast("Any", SimpleNamespace(site=site, look=lambda: view)))
+    answer = alike._processors.ask(fake_observer(nodes=flags, cluster=cluster))
     assert answer.verdict == ("no" if lacking else "yes")
     found = [(one.subject, one.level, f"({lacking})" in one.details) for one in answer.findings]
     assert found == ([("vm:101", "warning", True)] if lacking else [])

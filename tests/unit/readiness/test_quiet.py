@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-from typing import cast
-
 import pytest
+from fake_site import fake_node, fake_observer, printed
 
-from pytest_pveha.clock import LiveClock
 from pytest_pveha.handles.node import ClockOffset
 from pytest_pveha.observe.answer import Answer
-from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.quiet import quiet
+from pytest_pveha.wire.ssh import CommandResult
 
 BEGAN = 1766329200.0
 """15:00 UTC, by our clock; the node's is ten seconds ahead."""
@@ -20,20 +17,16 @@ LINE = "{at:.6f} n1 watchdog-mux[700]: client (PID 1021) watchdog {what}\n"
 
 
 def asked(*lines: tuple[float, str], tested: float = 0.0) -> Answer:
-    """The answer where the node wrote these so many seconds before this run began, and a run ended then."""
+    """Check a journal with these lines. Their times and ``tested`` are seconds before this run."""
     text = "".join(LINE.format(at=BEGAN + AHEAD - before, what=what) for before, what in lines)
     told = text or LINE.format(at=BEGAN - 9e6, what="is fed")
 
-    def run(line: str, *, deadline: object) -> SimpleNamespace:
-        assert "-u watchdog-mux" in line or "-n 1" in line
-        return SimpleNamespace(exit_status=0, stdout=told.encode(), stderr=b"")
+    def run(command: str) -> CommandResult:
+        assert "-u watchdog-mux" in command or "-n 1" in command
+        return printed(told)
 
-    node = SimpleNamespace(
-        name="n1", ssh=SimpleNamespace(run=run), clock_offset=lambda deadline: ClockOffset(AHEAD, 0.01)
-    )
-    site = SimpleNamespace(clock=LiveClock(), cluster=SimpleNamespace(proxmox=True), nodes=[node])
-    check = quiet(BEGAN - tested if tested else 0.0, BEGAN)
-    return check.ask(cast("Observer", SimpleNamespace(site=site)))
+    node = fake_node(ssh=run, clock_offset=ClockOffset(AHEAD, 0.01))
+    return quiet(BEGAN - tested if tested else 0.0, BEGAN).ask(fake_observer(nodes=[node]))
 
 
 def test_a_watchdog_that_fired_at_night_is_named() -> None:

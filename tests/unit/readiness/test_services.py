@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any
 
 import pytest
+from fake_site import fake_node, fake_observer
 
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles import services
+from pytest_pveha.handles.layout import Layout
 from pytest_pveha.handles.storages import Defined
-from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.readiness.services import lifelines, services_outside
 
@@ -30,7 +30,7 @@ def asked(
 ) -> tuple[str, str]:
     """The answer where vm:107 has that configuration, reports that address, and that MAC answers for the device."""
 
-    def command(deadline: object, *words: str) -> str:
+    def command(*words: str) -> str:
         if words == ("cat", "/proc/mounts"):
             return mounted
         if words[0] == "cat":
@@ -41,27 +41,20 @@ def asked(
         answering = mac if words[-1] == DEVICE else "00:00:00:00:00:01" if words[-1].startswith("10.0.0.") else ""
         return f"{words[-1]} dev vmbr0 lladdr {answering} STALE\n" if answering else ""
 
-    def reported(sid: str, node: str, deadline: object) -> frozenset[str]:
+    def reported() -> frozenset[str]:
         if not reports:
             raise ProtocolError("no agent")
         return services.reported({"result": [{"name": "eth0", "ip-addresses": [{"ip-address": reports}]}]})
 
-    cluster = SimpleNamespace(
-        proxmox=True,
-        membership=lambda deadline: SimpleNamespace(online={"n1": True}),
-        guests=lambda deadline: {"vm:107": SimpleNamespace(node="n1", template=False)},
-        guest_addresses=lambda sid, node, deadline: services.configured(config or {}),
-        reported_addresses=reported,
-    )
     defined = {"vault": Defined("vault", "nfs", True, frozenset({"images"}), server=storage)} if storage else {}
-    site: Any = SimpleNamespace(
-        clock=SimpleNamespace(deadline=lambda seconds: None),
-        cluster=cluster,
-        nodes=(SimpleNamespace(name="n1", command=command),),
-        layout=SimpleNamespace(device=DEVICE),
-        storages=SimpleNamespace(defined=lambda deadline: defined),
+    observer = fake_observer(
+        nodes=[fake_node(command=command)],
+        guests=["vm:107"],
+        cluster=dict(guest_addresses=services.configured(config or {}), reported_addresses=reported),
+        layout=Layout(device=DEVICE),
+        storages=dict(defined=defined),
     )
-    answer = check.ask(cast("Observer", SimpleNamespace(site=site)))
+    answer = check.ask(observer)
     return answer.verdict, answer.saw
 
 

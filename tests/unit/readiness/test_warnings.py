@@ -2,20 +2,15 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-from typing import cast
-
 import pytest
+from fake_site import EPOCH, fake_node, fake_observer, printed, state
 
-from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.node import JournalLine, Node
-from pytest_pveha.observe.observer import Observer
+from pytest_pveha.handles.node import JournalLine
 from pytest_pveha.readiness.warnings import MOST, grave, unexplained, unknown, warned, warnings
-from pytest_pveha.wire.ssh import CommandResult, Ssh
+from pytest_pveha.wire.ssh import CommandResult
 
-NOW = 1766329200.0
-"""2025-12-21 15:00 UTC."""
+NOW = EPOCH
 HOUR = 3600.0
 SMART = "Device: /dev/sda [SAT], FAILED SMART self-check. BACK UP DATA NOW!"
 
@@ -63,26 +58,22 @@ def asked(
     known: str = "", *, grave: int = 1, status: int = 1, tested: float = 0.0, begins: float = NOW - 30 * 24 * HOUR
 ) -> tuple[str, str]:
     """The check's answer on a node whose journal begins then and gives that to a search for what is known."""
-    real = LiveClock()
 
-    def run(line: str, **_: object) -> CommandResult:
-        now = real.now()
-        if line.startswith("date"):
-            return CommandResult(0, f"{now.utc / SECOND:.9f}".encode(), b"", now, now)
-        if "head" in line:
-            return CommandResult(0, f"{begins:.6f} n1 kernel: Linux version 6.17\n".encode(), b"", now, now)
-        if "-t kernel" not in line and " -g " in line:
-            assert "-t pmxcfs -t smartd" in line
-            return CommandResult(grave, b"-- No entries --\n", b"", now, now)
-        if " -g " in line:
-            return CommandResult(0 if known else status, known.encode() or b"-- No entries --\n", b"", now, now)
-        assert "-p err" in line
-        return CommandResult(0, b"-- No entries --\n", b"", now, now)
+    def run(command: str) -> CommandResult:
+        if command.startswith("date"):
+            return printed(f"{NOW:.9f}")
+        if "head" in command:
+            return printed(f"{begins:.6f} n1 kernel: Linux version 6.17\n")
+        if "-t kernel" not in command and " -g " in command:
+            assert "-t pmxcfs -t smartd" in command
+            return printed("-- No entries --\n", grave)
+        if " -g " in command:
+            return printed(known) if known else printed("-- No entries --\n", status)
+        assert "-p err" in command
+        return printed("-- No entries --\n")
 
-    node = Node("n1", cast("Ssh", SimpleNamespace(run=run)), None, real, ())
-    site = SimpleNamespace(clock=real, cluster=SimpleNamespace(proxmox=True), nodes=[node])
     try:
-        answer = warnings.ask(cast("Observer", SimpleNamespace(site=site, opened=NOW, tested=tested)))
+        answer = warnings.ask(state(fake_observer(nodes=[fake_node(ssh=run)]), tested=tested))
     except SiteError as error:
         return "raised", str(error)
     return answer.verdict, answer.saw

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
+from fake_site import fake_node, fake_observer, state
 
-from pytest_pveha.clock import SECOND, LiveClock
+from pytest_pveha.clock import SECOND
+from pytest_pveha.handles.corosync import Quorum
 from pytest_pveha.scenario.objectives import Objective
 from pytest_pveha.scenario.scenario import Scenario
 
@@ -17,12 +18,16 @@ CUT = 1000
 
 def after(boots: list[tuple[int, int]], *, expected: int = 5) -> Scenario:
     """A test on five nodes, of which the first ones got a new boot id between these seconds."""
-    votes = SimpleNamespace(expected=expected, quorum=expected // 2 + 1)
-    nodes = [SimpleNamespace(name=f"pve{number}", ask=lambda deadline, question: votes) for number in range(5)]
+    votes = Quorum(True, 5, expected, expected, expected // 2 + 1, frozenset(), None)
+    observer = fake_observer(nodes=[fake_node(f"pve{number}", ask=votes) for number in range(5)])
+    observer.incident.broken_at = CUT * SECOND
     changes = {f"boot_id/pve{number}": (low * SECOND, high * SECOND) for number, (low, high) in enumerate(boots)}
     run = cast("Any", Scenario.__new__(Scenario))
-    run._site, run._clock = SimpleNamespace(nodes=nodes), LiveClock()
-    run._observer = SimpleNamespace(change=changes.get, incident=SimpleNamespace(broken_at=CUT * SECOND))
+    run._site, run._clock, run._observer = (
+        observer.site,
+        observer.site.clock,
+        state(observer, change=lambda what: changes.get(what)),
+    )
     return cast("Scenario", run)
 
 
