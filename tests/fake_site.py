@@ -52,7 +52,7 @@ EPOCH = 1_766_329_200
 def state(handle: T, /, **answers: Any) -> T:
     """Make the handle give these answers from now on, and return it. Its other methods stay as they are."""
     real = getattr(handle, "_real", type(handle))
-    members: dict[str, Any] = {"_real": real}
+    members: dict[str, Any] = {"_real": real, "__slots__": ()}
     for name, answer in answers.items():
         member = inspect.getattr_static(real, name, None)
         if inspect.isfunction(member):
@@ -60,10 +60,10 @@ def state(handle: T, /, **answers: Any) -> T:
         elif isinstance(member, property):
             members[name] = answer
         elif hasattr(real, name) or name in _attributes(real):
-            vars(handle)[name] = answer
+            object.__setattr__(handle, name, answer)
         else:
             raise TypeError(f"{real.__name__} has no attribute {name}")
-    handle.__class__ = type(real.__name__, (type(handle),), members)
+    object.__setattr__(handle, "__class__", type(real.__name__, (type(handle),), members))
     return handle
 
 
@@ -121,6 +121,8 @@ def _attributes(real: type) -> frozenset[str]:
 
 @cache
 def _returns(method: Callable[..., Any]) -> Any:
+    if hasattr(method, "__wrapped__"):  # such as a context manager, which is annotated as its generator
+        return Any
     try:
         return get_type_hints(method).get("return", Any)
     except NameError:  # it names a class that is imported only for type checkers

@@ -12,11 +12,11 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 from unittest.mock import Mock
 
 import pytest
+from fake_site import fake_site
 
 sys.path.append(str(Path(__file__).parents[1] / "daemons"))
 
@@ -208,7 +208,7 @@ def site(tmp_path: Path) -> Iterator[Any]:
             (folder / "fence_dummy").symlink_to(str(shutil.which("fence_dummy", path=PATH)))
         servers.append(bench.server)
         nodes.append(Node(name, Ssh(bench.target(name=name), CLOCK), dummy(folder), CLOCK, ()))
-    yield SimpleNamespace(nodes=Nodes(nodes), clock=CLOCK, cluster=SimpleNamespace(shunned=frozenset()))
+    yield fake_site(nodes=nodes, clock=CLOCK, cluster=dict(shunned=frozenset()))
     for node, server in zip(nodes, servers, strict=True):
         node.close()
         server.close()

@@ -6,14 +6,13 @@ import os
 import shutil
 import subprocess
 from collections.abc import Callable, Iterator
-from contextlib import nullcontext
 from dataclasses import dataclass, field
 from itertools import pairwise
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from fake_site import fake_site
 
 from pytest_pveha.clock import SECOND, Deadline, LiveClock
 from pytest_pveha.handles.agent import AgentAway, ProgramResult
@@ -21,6 +20,7 @@ from pytest_pveha.handles.canary import MARK, TAG, Canary, WriterStatus, nanosec
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.judge.measures import writes
 from pytest_pveha.judge.records import FaultRecord, TestFacts
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers import canary_writes
 from pytest_pveha.observe.watchers.canary_writes import CanaryWrites
 from pytest_pveha.record.kinds import LedgerLine
@@ -187,16 +187,8 @@ class Bench:
 
     def __init__(self, here: Here, folder: Path) -> None:
         self.lines: list[dict[str, Any]] = []
-        site = SimpleNamespace(
-            clock=CLOCK,
-            inside=lambda sid, node: here,
-            nodes=SimpleNamespace(names=("pve1",)),
-            guests=SimpleNamespace(sids=("vm:101",)),
-            cluster=SimpleNamespace(guests=lambda deadline: {"vm:101": SimpleNamespace(node="pve1")}),
-        )
-        observer: Any = SimpleNamespace(
-            site=site, write=lambda kind, data: self.lines.append(data), waiting=nullcontext
-        )
+        site = fake_site(clock=CLOCK, inside=lambda sid, node: here, nodes=["pve1"])
+        observer = Observer(site, lambda kind, data: self.lines.append(data))
         self.ledger = CanaryWrites(observer, RUN)
         self.place = folder / f"{TAG}{RUN}"
         self.ledger.closely()

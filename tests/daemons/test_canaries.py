@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import nullcontext
 from itertools import pairwise
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
 from canaries import CLOCK, FOLDER, Machine, disk, initramfs
+from fake_site import fake_site
 from lab import needs
 from worlds import embedded_site
 
@@ -20,6 +19,7 @@ from pytest_pveha.handles.agent import Agent
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.judge.measures import writes
 from pytest_pveha.judge.records import FaultRecord, TestFacts
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers import canary_writes
 from pytest_pveha.observe.watchers.canary_writes import CanaryWrites
 from pytest_pveha.record.kinds import LedgerLine
@@ -50,15 +50,8 @@ class Site:
         self.facts = TestFacts("t")
         self.machines: list[Machine] = []
         self.on()
-        site = SimpleNamespace(
-            clock=CLOCK,
-            inside=lambda sid, node: self.way,
-            nodes=SimpleNamespace(names=("pve1",)),
-            guests=SimpleNamespace(sids=(SID,)),
-            cluster=SimpleNamespace(guests=lambda deadline: {SID: SimpleNamespace(node="pve1")}),
-        )
-        observer: Any = SimpleNamespace(site=site, write=self._write, waiting=nullcontext)
-        self.ledger = CanaryWrites(observer, "0a1b2c3d")
+        site = fake_site(clock=CLOCK, inside=lambda sid, node: self.way, nodes=["pve1"], guests=[SID])
+        self.ledger = CanaryWrites(Observer(site, self._write), "0a1b2c3d")
         self.ledger.closely()
         self.ledger.start([Guest(SID, "gold", None, (), canary=True, canary_folder=FOLDER)])
 

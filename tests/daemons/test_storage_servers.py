@@ -13,10 +13,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cached_property
 from pathlib import Path
-from types import SimpleNamespace
 from typing import cast
 
 import pytest
+from fake_site import fake_observer
 from lab import AMPLE, Lab, Machine, needs
 
 from pytest_pveha.clock import Deadline, LiveClock
@@ -25,7 +25,6 @@ from pytest_pveha.faults.storage import StorageCut
 from pytest_pveha.handles import storages
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node
-from pytest_pveha.observe.observer import Observer
 from pytest_pveha.wire.ssh import CommandResult, Ssh
 
 SERVED_AND_USED = (
@@ -79,8 +78,7 @@ class Bench:
             machine.start()
         self.clock = LiveClock()
         self.nodes = Nodes(Node(one.name, cast("Ssh", Inside(one)), None, self.clock, ()) for one in self.machines)
-        site = SimpleNamespace(nodes=self.nodes, clock=self.clock)
-        self.observer = cast("Observer", SimpleNamespace(site=site, look=lambda: None))
+        self.observer = fake_observer(nodes=self.nodes, clock=self.clock)
 
     def soon(self) -> Deadline:
         return self.clock.deadline(AMPLE)

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
+from fake_site import fake_observer
 from known_site import KnownSite
 
 from pytest_pveha.describe import guest_blocks, simulated_copy
@@ -15,6 +16,7 @@ from pytest_pveha.handles.cluster import Cluster, GuestRow, Rules
 from pytest_pveha.handles.guest import Guests, Nodes
 from pytest_pveha.handles.ha_homes import homes, rightful, strangers
 from pytest_pveha.observe.answer import no, yes
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.placement import by_the_rules
 from pytest_pveha.readiness.checks import CHECKS
 from pytest_pveha.readiness.placed import Places, wherever_allowed
@@ -36,14 +38,8 @@ def read(*rules: dict[str, Any]) -> Rules:
     return Cluster(cast("Any", PlayedApi(world))).ha_rules(CLOCK.deadline(5))
 
 
-def observer(rules: Rules) -> Any:
-    services = {sid: SimpleNamespace(node="pve1", state="started") for sid in rules.resources}
-    view = SimpleNamespace(
-        membership=SimpleNamespace(online=dict.fromkeys(NODES, True)), manager=SimpleNamespace(services=services)
-    )
-    cluster = SimpleNamespace(ha_rules=lambda deadline: rules)
-    site = SimpleNamespace(clock=CLOCK, cluster=cluster, nodes=SimpleNamespace(names=NODES))
-    return SimpleNamespace(site=site, look=lambda: view)
+def observer(rules: Rules) -> Observer:
+    return fake_observer(nodes=NODES, guests=rules.resources, cluster=dict(ha_rules=rules))
 
 
 def test_a_strict_rule_allows_all_other_nodes() -> None:

@@ -15,7 +15,7 @@ from whole_run import ROOT
 from pytest_pveha.handles.cluster import Rules
 from pytest_pveha.handles.guest import Guests
 from pytest_pveha.handles.node import ClockOffset
-from pytest_pveha.handles.replication import ReplicaSnapshot, Replication
+from pytest_pveha.handles.replication import Replication
 from pytest_pveha.observe.replication import synced
 from pytest_pveha.readiness.checks import CHECKS
 from pytest_pveha.scenario.replicated_guests import replicas_on
@@ -108,9 +108,5 @@ def test_rare_jobs_are_triggered_once_and_each_replica_has_its_own_time() -> Non
         gate.play(10)
     assert [verdict for verdict, _ in groupby(verdicts)] == ["no", "cant_tell", "yes"]
     assert typed == ["101-0", "101-1"]
-    lines: list[dict[str, Any]] = []
     epoch = world.replication.copies[101, "pve2"].epoch
-    replicas.note(
-        lambda kind, data: lines.append(data), "vm:101", "pve2", ReplicaSnapshot("disk", 101, "101-0", epoch, epoch)
-    )
-    assert lines[0]["old"] == lines[0]["new"] == str(replicas.last_sync("vm:101", "pve3") - 50)
+    assert replicas.last_sync("vm:101", "pve2") == epoch == replicas.last_sync("vm:101", "pve3") - 50

@@ -2,23 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from dataclasses import asdict
 from typing import Any, cast
 
 import pytest
-from fake_site import fake_api, reply
+from fake_site import NOW, fake_api, fake_node, reply, state
 
 from pytest_pveha.errors import PreflightRefused, ProtocolError
 from pytest_pveha.faults.backup_restore import GuestRestored, chosen, planned
 from pytest_pveha.faults.catalogue import from_plan
 from pytest_pveha.handles.backups import Backups
 from pytest_pveha.handles.guest import Guest
-from pytest_pveha.handles.node import ClockOffset, Processes
-from pytest_pveha.handles.replication import Replication
-from pytest_pveha.handles.restored_guests import RestoredGuests
+from pytest_pveha.handles.node import ClockOffset, Node, Processes
 from pytest_pveha.handles.shell import quote
-from pytest_pveha.handles.storages import Storages
 from pytest_pveha.inventory.storage import Backup, Restore
 from pytest_pveha.observe.copies import Original, RestoredCopy, keep_apart
 from pytest_pveha.planning.token_roles import RESTORES, RUNS
@@ -51,31 +47,18 @@ def _numbers(params: dict[str, Any]) -> dict[str, Any]:
     return {name: int(value) if isinstance(value, bool) else value for name, value in params.items()}
 
 
-class Node:
-    """A node's shell."""
-
-    def __init__(self, gate: PlayingGate, name: str) -> None:
-        self._gate, self.name = gate, name
-
-    def act(self, deadline: object, *words: str) -> None:
-        if (done := shell(self._gate, quote(*words), self.name)).status:
+def node_of(gate: PlayingGate, name: str) -> Node:
+    def act(*words: str) -> str:
+        if (done := shell(gate, quote(*words), name)).status:
             raise ProtocolError(done.err)
+        return ""
 
-    def processes(self, deadline: object) -> Processes:
-        ages = {one.sid: 1 for one in self._gate.world.guests.values() if self.name in one.processes}
-        return Processes(ages, "a boot", CLOCK.now(), CLOCK.now())
+    def processes() -> Processes:
+        return Processes(
+            {one.sid: 1 for one in gate.world.guests.values() if name in one.processes}, "a boot", NOW, NOW
+        )
 
-    def clock_offset(self, deadline: object) -> ClockOffset:
-        return ClockOffset(0.0, 0.1)
-
-
-class Nodes(dict[str, Any]):
-    @property
-    def names(self) -> tuple[str, ...]:
-        return tuple(self.keys())
-
-    def __iter__(self) -> Iterator[Any]:
-        return iter(self.values())
+    return fake_node(name, act=act, processes=processes, clock_offset=ClockOffset(0.0, 0.1))
 
 
 class Lab:
@@ -85,14 +68,11 @@ class Lab:
         self.world = small_site(guests=GUESTS, backup={"storage": "pbs1", **backup}, token_acl=ROLES)
         self.gate, self.volumes = PlayingGate(self.world), self.world.restores.volumes
         api = cast("PveApi", Api(self.world))
-        self.observer: Any = observer_of(self.world, VM, CT)
-        self.observer.write = lambda kind, data: None
-        site = self.observer.site
-        site.clock.sleep = self.gate.play
-        site.nodes = Nodes({name: Node(self.gate, name) for name in self.world.nodes})
-        site.copies, site.storages, site.replication = RestoredGuests(api), Storages(api), Replication(api)
         terms = Restore(ids=(9000, 9009), storage="local-lvm", node="pve1")
-        site.backups = Backups(api, Backup(storage="pbs1", restore=terms))
+        nodes = [node_of(self.gate, name) for name in self.world.nodes]
+        backups = Backups(api, Backup(storage="pbs1", restore=terms))
+        self.observer = observer_of(self.world, VM, CT, api=api, nodes=nodes, backups=backups)
+        state(self.observer.site.clock, sleep=lambda seconds: self.gate.play(seconds))
 
     def plant(self, storage: str, node: str = "pve1", number: int = 9000) -> str:
         """Somebody else creates a volume with that number."""

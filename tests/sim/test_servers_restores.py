@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import socket
-from types import SimpleNamespace
 from typing import Any, cast
 from urllib.parse import quote
 
 import pytest
+from fake_site import reply
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.handles.restored_guests import RestoredGuests, dead_man
@@ -168,7 +168,7 @@ class Asking:
     def get(self, path: str, /, *, deadline: Any, **params: Any) -> Any:
         """What the site answers."""
         told = self._bench.ask("GET", path, **{name: str(value) for name, value in params.items()})
-        return SimpleNamespace(value=told if isinstance(told, list | dict | str) else told.data)
+        return reply(told if isinstance(told, list | dict | str) else told.data)
 
 
 def test_our_restore_is_found_while_it_runs_and_afterwards() -> None:

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import nullcontext
 from dataclasses import replace
 from itertools import pairwise
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from fake_site import ManualClock, fake_site, rows, state
 from servers_kit import PlayingGate, shell, small_site
 
 from pytest_pveha.clock import SECOND, Instant
@@ -19,6 +18,7 @@ from pytest_pveha.handles.canary import PROGRAM, TAG, Write, parse
 from pytest_pveha.handles.guest import Guest as Canary
 from pytest_pveha.judge.measures import writes
 from pytest_pveha.judge.records import FaultRecord, TestFacts
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.canary_writes import Pace, Reader
 from pytest_pveha.record.kinds import LedgerLine
 from pytest_pveha.sim.servers.api_routes import ApiError, Call, find
@@ -256,21 +256,15 @@ class Read:
         self.world = world
         self.node = "pve1"
         self.lines: list[dict[str, Any]] = []
-        clock = SimpleNamespace(now=self.now, deadline=self.deadline, sleep=self.gate.play)
-        site = SimpleNamespace(
-            clock=clock,
-            inside=lambda sid, node: self,
-            cluster=SimpleNamespace(guests=lambda deadline: {"vm:101": SimpleNamespace(node=self.node)}),
+        self.asked: list[str] = []
+        site = fake_site(
+            clock=state(ManualClock(), now=self.now, sleep=lambda seconds: self.gate.play(seconds)),
+            inside=lambda sid, node: self.asked.append(node) or self,
+            cluster=dict(guests=lambda: rows("vm:101", node=self.node)),
         )
-        observer: Any = SimpleNamespace(
-            site=site, write=lambda kind, data: self.lines.append(data), waiting=nullcontext
-        )
+        observer = Observer(site, lambda kind, data: self.lines.append(data))
         self.sid = "vm:101"
         self.reader = Reader(observer, Canary("vm:101", "gold", None, (), canary=True), "0a1b2c3d", Pace())
-
-    def deadline(self, seconds: float) -> Any:
-        end = self.now().mono + seconds * SECOND
-        return SimpleNamespace(expired=lambda: self.now().mono >= end)
 
     def now(self) -> Instant:
         return Instant(self.world.timeline.now, self.world.timeline.now)
@@ -316,14 +310,11 @@ def test_who_went_home_meanwhile_is_found_at_once() -> None:
     """At the end a canary is asked where it is now, and not where it was read last."""
     read = Read(small_site())
     read.watch(3)
-    asked: list[str] = []
-    read.reader._site = SimpleNamespace(
-        cluster=read.reader._site.cluster, inside=lambda sid, node: asked.append(node) or read
-    )
+    read.asked.clear()
     for end in (lambda: read.reader.last_look(60), read.reader.clear):
         read.reader._node = "pve2"
         end()
-    assert set(asked) == {"pve1"}
+    assert set(read.asked) == {"pve1"}
 
 
 @pytest.mark.parametrize(("clean", "lost"), [(True, 0), (False, 1)])

@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
-from contextlib import nullcontext
 from dataclasses import dataclass
 from types import SimpleNamespace
 from typing import cast
 
 import pytest
+from fake_site import fake, fake_node, fake_observer, fake_site
 from faults_stub import STUB, stub
 
-from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PreflightRefused, StopAsked, UsageError
 from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.faults.bonds import BondMemberLoss
@@ -36,10 +35,9 @@ from pytest_pveha.faults.shutdown import CleanPowerOff, CleanReboot
 from pytest_pveha.faults.storage import StorageCut
 from pytest_pveha.faults.switches import SwitchPulled
 from pytest_pveha.faults.verbs import verb
-from pytest_pveha.handles.node import Node
 from pytest_pveha.inventory import FAULT_KINDS
 from pytest_pveha.judge import old_plans
-from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.record.kinds import AboutFault, FaultPlan
 from pytest_pveha.scenario.scenario import Scenario
 
@@ -177,20 +175,17 @@ def test_a_daemon_is_the_same_by_its_whole_name(kind: type[ServiceStopped] | typ
     assert kind("n1", "corosync.service", 812).reach.nodes == kind("n1", "corosync", 812).reach.nodes == {"n1"}
     assert kind("n1", "pve-cluster.service", 812).reach.costs_membership
     with pytest.raises(PreflightRefused, match="never stopped"):
-        kind("n1", "watchdog-mux.service", 640).preflight(cast("Observer", SimpleNamespace()))
+        kind("n1", "watchdog-mux.service", 640).preflight(fake_observer())
 
 
 def test_a_frozen_daemon_is_the_same_by_its_whole_name() -> None:
     """Who freezes ``watchdog-mux.service`` freezes what feeds the watchdog, and awaits no feed of the LRM's."""
     made: list[Fault] = []
-    site = SimpleNamespace(clock=LiveClock())
-    run = SimpleNamespace(site=site, break_with=lambda make, *rest: made.append(make("pveha-0")))
-    node = SimpleNamespace(
-        name="n1", boot_id=lambda deadline: "b", units=SimpleNamespace(main_pid=lambda unit, deadline: 640)
-    )
+    run = SimpleNamespace(site=fake_site(), break_with=lambda make, *rest: made.append(make("pveha-0")))
+    node = fake_node(boot_id="b", units=dict(main_pid=640))
     faults = Faults(cast("Scenario", run))
-    faults.daemon_frozen(cast("Node", node), "watchdog-mux.service")
-    faults.daemon_killed(cast("Node", node), "watchdog-mux.service")
+    faults.daemon_frozen(node, "watchdog-mux.service")
+    faults.daemon_killed(node, "watchdog-mux.service")
     assert [fault.reach.act.units for fault in made] == [{("n1", "watchdog-mux")}] * 2
 
 
@@ -264,12 +259,10 @@ def test_a_fault_of_a_package_that_is_missing_says_which() -> None:
 )
 def test_how_few_could_bring_a_node_back_is_told(fault: Fault, armed: Armed, told: str) -> None:
     """Two that could are what is promised; fewer are on record, and told to the person, with what to type."""
-    written, heard = list[str](), list[tuple[str, ...]]()
-    ears = SimpleNamespace(
-        write=lambda kind, data: written.append(data["text"]), tell=lambda *words: heard.append(words)
-    )
-    _tell_how_few(fault, "it", cast("Observer", ears), armed)
-    assert [("", text) for text in written] == heard
+    observer = fake_observer()
+    _tell_how_few(fault, "it", observer, armed)
+    written = [note["text"] for note in observer.written("note")]
+    assert [("", text) for text in written] == observer.told
     assert [text.startswith(f"it: {told}") and fault.undo in text for text in written] == [True] * bool(told)
 
 
@@ -277,22 +270,20 @@ def test_what_comes_up_while_it_is_armed_is_heard_before_anything_is_broken() ->
     """Arming takes long where a node is off: the site is looked at after it, and if that says stop, all is put back."""
     done: list[str] = []
 
-    def look() -> None:
+    def look(view: View) -> None:
         done.append("look")
         if done[-2:] == ["arm", "look"]:
             raise StopAsked("stopped: somebody wants it")
 
-    dead_men = SimpleNamespace(
-        plan=lambda name, plan: done.append("plan"),
-        kept=lambda name: (),
-        arm=lambda name, dead_man, seconds: done.append("arm"),
-        disarm=lambda name: done.append("disarm"),
+    dead_men = fake(
+        DeadMen,
+        plan=lambda: done.append("plan") or [],
+        kept="/kept",
+        arm=lambda: done.append("arm") or Armed((), 60.0, False),
+        disarm=lambda: done.append("disarm") or [],
     )
-    clock = SimpleNamespace(shielded=nullcontext)
-    observer = SimpleNamespace(
-        look=look, site=SimpleNamespace(clock=clock), write=lambda kind, data: done.append(f"{kind} {data['outcome']}")
-    )
-    fault = SimpleNamespace(dead_man=lambda observer, kept: ())
+    observer = Observer(fake_site(), lambda kind, data: kind == "seen" or done.append(f"{kind} {data['outcome']}"))
+    observer.add_listener(look)
     with pytest.raises(StopAsked):
-        _arm(cast("Fault", fault), "power-cut-1", {}, cast("Observer", observer), cast("DeadMen", dead_men), 60)
+        _arm(CleanReboot("n1", "3f1c"), "power-cut-1", {}, observer, dead_men, 60)
     assert done == ["plan", "look", "arm", "look", "disarm", "fault.close not_injected"]

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-from typing import cast
-
 import pytest
+from fake_site import fake_node, fake_observer
 from known_site import replace
 
 from pytest_pveha.clock import LiveClock
@@ -13,11 +11,9 @@ from pytest_pveha.drivers.command import CommandPdu
 from pytest_pveha.faults import rooms
 from pytest_pveha.faults.rooms import FeedCut, RoomCut, RoomPowerCut, outward_only, unshared
 from pytest_pveha.faults.safety.interlock import objections
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.ceph.maps import Mons
 from pytest_pveha.handles.layout import DEVICE, Layout, Ways
-from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.pdu import FromNodes
-from pytest_pveha.observe.observer import Observer
 from tests.unit.faults.test_interlock import HEALTHY
 from tests.unit.faults.test_rules import fake
 
@@ -45,9 +41,10 @@ def test_a_cut_that_the_device_decides_hits_either_room() -> None:
 def test_a_blind_room_is_cut_from_every_arbiter_and_the_others_are_not() -> None:
     """From qnetd, and from Ceph's mons outside: else Ceph may go on in the room that corosync gives up."""
     nodes = {"n1": fake("nft"), "n2": fake("nft")}
-    observer = SimpleNamespace(site=SimpleNamespace(nodes=nodes, clock=LiveClock()))
+    nodes["n2"].name = "n2"
+    observer = fake_observer(nodes=nodes.values())
     addresses = (("n1", ("10.0.0.1",)), ("n2", ("10.0.0.2",)))
-    RoomCut("pveha-0", ("n1",), ("n2",), addresses, "10.0.9.9", 5403, ("10.0.9.8",)).inject(cast("Observer", observer))
+    RoomCut("pveha-0", ("n1",), ("n2",), addresses, "10.0.9.9", 5403, ("10.0.9.8",)).inject(observer)
     ((blind,), (seeing,)) = (node.inputs for node in nodes.values())
     for arbiter, port in (("10.0.9.9", 5403), ("10.0.9.8", 3300), ("10.0.9.8", 6789)):
         assert f"ip daddr {{ {arbiter} }} tcp dport {port} counter drop" in blind
@@ -56,10 +53,10 @@ def test_a_blind_room_is_cut_from_every_arbiter_and_the_others_are_not() -> None
 
 
 def test_mons_on_the_nodes_are_not_outside(monkeypatch: pytest.MonkeyPatch) -> None:
-    """They are cut as the nodes are; whom no node has the address of stands elsewhere."""
+    """A mon is outside if no node has its address."""
     known = {"n1": "10.0.0.1", "n2": "10.0.0.2", "tie": "10.0.9.8", "new": ""}
-    monkeypatch.setattr(rooms, "told_by", lambda observer, ask: SimpleNamespace(addresses=known))
-    observer = cast("Observer", SimpleNamespace(site=SimpleNamespace(has_ceph=True)))
+    monkeypatch.setattr(rooms, "told_by", lambda observer, ask: Mons((), (), "", known))
+    observer = fake_observer(has_ceph=True)
     assert rooms.mons_outside(observer, (("n1", ("10.0.0.1",)), ("n2", ("10.0.0.2",)))) == ("10.0.9.8",)
 
 
@@ -72,12 +69,11 @@ def test_one_node_alone_is_no_room() -> None:
 
 def test_who_is_to_switch_a_feed_on_is_seen_to_reach_each_of_its_outlets() -> None:
     """They may hang on several PDUs: that one of them answers says nothing of the others."""
-    nodes = [Node(name, None, None, LiveClock(), (), room=name[0]) for name in ("a1", "a2", "b1")]
+    nodes = [fake_node(name, room=name[0]) for name in ("a1", "a2", "b1")]
     for node in nodes[:2]:
         way = FromNodes(("on", node.name), ("status", node.name, "{secret}"), lambda: "word")
         node.pdu = CommandPdu(node.name, {}, 1.0, LiveClock(), way)
-    site = SimpleNamespace(nodes=Nodes(nodes), clock=LiveClock())
-    man = FeedCut("f", ("a1", "a2")).dead_man(cast("Observer", SimpleNamespace(site=site)), "/kept/f")
+    man = FeedCut("f", ("a1", "a2")).dead_man(fake_observer(nodes=nodes), "/kept/f")
     (undo,) = man.undos
     assert undo.node == "b1"
     assert undo.checks == (

@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from types import SimpleNamespace
-from typing import cast
 
 import pytest
+from fake_site import ManualClock, fake_observer, state
 
-from pytest_pveha.clock import LiveClock
 from pytest_pveha.handles.cluster import RecentTask
-from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import attribution, traces
 from pytest_pveha.observe.state.at_the_end import moved
@@ -35,12 +32,10 @@ def task(text: str) -> RecentTask:
     return RecentTask(kind, about, "eve@pam", 1, node, int(began), error)
 
 
-def observer(*tasks: str) -> Observer:
-    """A cluster that remembers these tasks."""
-    told = tuple(map(task, tasks))
-    cluster = SimpleNamespace(proxmox=True, recent_tasks=lambda since, deadline: told)
-    site = SimpleNamespace(guests=SimpleNamespace(sids=("vm:107",)), cluster=cluster, clock=LiveClock())
-    return cast("Observer", SimpleNamespace(site=site, opened=0.0, explained={}))
+def observer(*tasks: str, guests: tuple[str, ...] = ("vm:107",)) -> Observer:
+    """Return an observer of a cluster that remembers these tasks."""
+    cluster = dict(recent_tasks=tuple(map(task, tasks)))
+    return fake_observer(clock=ManualClock(utc=0), nodes=["n1"], guests=guests, cluster=cluster)
 
 
 @pytest.mark.parametrize(
@@ -75,7 +70,7 @@ def test_a_task_says_whose_work_it_is(sid: str, now: str, service: str, tasks: l
     meant = as_people_left_it(watching, FOUND, there)
     assert moved(FOUND, meant) == ([f"{sid}: running@n1 → {now}"] if stays else [])
     assert (meant.services == there.services) is (stays or not service)
-    watching.site.cluster.recent_tasks = lambda since, deadline: ()  # type: ignore[method-assign]
+    state(watching.site.cluster, recent_tasks=())
     assert as_people_left_it(watching, FOUND, there) == meant, "the cluster forgets its tasks"
 
 
@@ -84,7 +79,7 @@ def test_a_remembered_stop_ends_with_the_next_start() -> None:
     there, watching = replace(FOUND, guests={**FOUND.guests, "vm:107": "stopped@n1"}), observer("qmshutdown 107")
     assert as_people_left_it(watching, FOUND, there) == there
     for tasks in ([task("qmstart 107 n1 200")], []):
-        watching.site.cluster.recent_tasks = lambda since, deadline, tasks=tasks: tasks  # type: ignore[method-assign]
+        state(watching.site.cluster, recent_tasks=tuple(tasks))
         assert as_people_left_it(watching, FOUND, there) == FOUND
 
 
@@ -94,9 +89,8 @@ def test_a_remembered_stop_ends_with_the_next_start() -> None:
 )
 def test_a_guest_that_powered_itself_off_stays_off(tasks: list[str], stays: bool, monkeypatch) -> None:
     """Unless it obeyed its node's shutdown, or was started again since."""
-    there, watching = replace(FOUND, guests={**FOUND.guests, "vm:107": "stopped@n1"}), observer(*tasks)
-    watching.site.guests.sids, watching.site.nodes = (), Nodes([SimpleNamespace(name="n1")])
-    monkeypatch.setattr(traces, "power_offs", lambda node, since, deadline: [("107", 110)])
+    there, watching = replace(FOUND, guests={**FOUND.guests, "vm:107": "stopped@n1"}), observer(*tasks, guests=())
+    monkeypatch.setattr(traces, "power_offs", lambda *_: [("107", 110)])
     assert as_people_left_it(watching, FOUND, there) == (there if stays else FOUND)
 
 

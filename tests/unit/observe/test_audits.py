@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-from typing import cast
-
 import pytest
+from fake_site import NOW, fake_node, fake_observer, manager, rows
 
-from pytest_pveha.clock import LiveClock
+from pytest_pveha.handles.cluster import Rules
+from pytest_pveha.handles.node import Processes
 from pytest_pveha.observe.audits import CLUSTER, Scene, asked
 from pytest_pveha.observe.journals import Journals
-from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.snapshot import Snapshot
 
 FOUND = Snapshot(
@@ -28,26 +26,14 @@ def audit(
     waiting: frozenset[str] = frozenset(),
 ) -> str:
     """What that audit says of a site with these guests, processes, wishes and HA services."""
-    cluster = SimpleNamespace(
-        proxmox=True,
-        ha_rules=lambda deadline: SimpleNamespace(resources={sid: {"state": state} for sid, state in wanted.items()}),
-        guests=lambda deadline: dict.fromkeys(there),
-        manager=lambda deadline: SimpleNamespace(
-            services={sid: SimpleNamespace(state=state) for sid, state in states.items()}
-        ),
+    rules = Rules({}, None, {sid: {"state": state} for sid, state in wanted.items()})
+    observer = fake_observer(
+        nodes=[fake_node(processes=Processes(dict.fromkeys(run, 1), "a boot", NOW, NOW, waiting))],
+        guests=("vm:101", "vm:102"),
+        cluster=dict(ha_rules=rules, guests=rows(*there), manager=manager(states)),
     )
-    site = SimpleNamespace(
-        cluster=cluster,
-        clock=LiveClock(),
-        nodes=[SimpleNamespace(name="n1")],
-        guests=SimpleNamespace(sids=("vm:101", "vm:102")),
-    )
-    processes = SimpleNamespace(ages=dict.fromkeys(run, 1), waiting=waiting)
-    eyes = SimpleNamespace(site=site, processes=lambda node: processes)
     one = next(one for one in CLUSTER if one.name == name)
-    return asked(
-        one, Scene(cast("Observer", eyes), FOUND, FOUND, frozenset(), Journals(cast("Observer", eyes)))
-    ).verdict
+    return asked(one, Scene(observer, FOUND, FOUND, frozenset(), Journals(observer))).verdict
 
 
 @pytest.mark.parametrize(
@@ -60,7 +46,7 @@ def audit(
     ],
 )
 def test_a_guest_that_somebody_removed_is_not_lost(there: set[str], run: set[str], verdict: str) -> None:
-    """Of one that is gone from the cluster nothing can be told; one that is there and does not run is lost."""
+    """A guest that was removed can't be judged. One that exists and doesn't run is lost."""
     wanted = dict.fromkeys(there, "started")
     assert audit("runs_once", there=there, run=run, wanted=wanted, states={}) == verdict
 

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from contextlib import nullcontext, suppress
-from types import SimpleNamespace
 
 import pytest
 from fake_site import NODES, ManualClock, fake_observer, membership
 
 from pytest_pveha.errors import SiteError, Unreachable
 from pytest_pveha.handles.ceph import CephStatus
+from pytest_pveha.handles.ceph.maps import Mons
 from pytest_pveha.observe import ceph
 from pytest_pveha.observe.ceph_map import settled, told_by
 
@@ -66,6 +66,6 @@ def test_the_site_is_watched_while_node_after_node_times_out() -> None:
 @pytest.mark.parametrize(("quorum", "verdict"), [("a b c", "no"), ("a b", "yes"), ("a", "no")])
 def test_a_quorum_with_a_mon_without_power_is_out_of_date(quorum, verdict, monkeypatch) -> None:
     """It doesn't show that the others can elect a leader."""
-    monkeypatch.setattr(ceph, "told_by", lambda observer, ask: SimpleNamespace(quorum=quorum.split(), leader="a"))
+    monkeypatch.setattr(ceph, "told_by", lambda observer, ask: Mons((), tuple(quorum.split()), "a", {}))
     observer = fake_observer(seen={"chassis/c": "off"})
     assert ceph.mons_in_quorum(["a", "b"]).ask(observer).verdict == verdict

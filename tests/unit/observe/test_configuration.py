@@ -6,17 +6,16 @@ import json
 import re
 from copy import deepcopy
 from dataclasses import replace
-from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
+from fake_site import fake, fake_observer
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import ProtocolError, Unreachable
 from pytest_pveha.handles import configuration as files
 from pytest_pveha.handles.cluster import RecentTask
 from pytest_pveha.handles.configuration import MOUNTED, OTHER, RUNS, SAME, digests
-from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell_reading import Answers, Reading
 from pytest_pveha.observe import audits
@@ -24,6 +23,7 @@ from pytest_pveha.observe.audits import as_found
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import configuration
 from pytest_pveha.observe.state.configuration import changes, compare, in_words, is_loss, unread
+from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.terms.changes import Change
 from pytest_pveha.terms.requests import ChangeRequest
 from pytest_pveha.terms.tasks import What
@@ -168,10 +168,8 @@ def test_what_cannot_be_read_is_not_compared() -> None:
 
 def observer(writes: list[ChangeRequest], tasks: list[RecentTask], monkeypatch: pytest.MonkeyPatch) -> Observer:
     """A site of one node on which these requests and tasks were made."""
-    cluster = SimpleNamespace(proxmox=True, recent_tasks=lambda since, deadline: tuple(tasks))
-    site = SimpleNamespace(cluster=cluster, clock=LiveClock(), nodes=[SimpleNamespace(name="n1")])
-    monkeypatch.setattr(files, "writes", lambda node, since, deadline: writes)
-    return cast("Observer", SimpleNamespace(site=site, explained={}, requested=set(), warned_of=set()))
+    monkeypatch.setattr(files, "writes", lambda *_: writes)
+    return fake_observer(nodes=["n1"], guests=(), cluster=dict(recent_tasks=tuple(tasks)))
 
 
 @pytest.mark.parametrize(
@@ -299,6 +297,7 @@ def test_what_others_did_is_reported_with_their_names(monkeypatch: pytest.Monkey
     assert result.lost == ("pool rbd: size: 3 → 2",)
 
 
+EMPTY = Snapshot("c", True, {}, {}, {}, {}, configured_at=5.0)
 INTERFACES, WARNS = "/etc/network/interfaces", "unexplained-change"
 STARTED, STOPPED = (str([("state", state)]) for state in ("started", "stopped"))
 SITE = FOUND | {
@@ -311,7 +310,6 @@ SITE = FOUND | {
 def audited(edits: dict[str, Any], monkeypatch: pytest.MonkeyPatch, *, logs: bool = True) -> list[tuple[str, ...]]:
     """Code, level and subject of what the audit finds after a fault on n1. None removes a part or an item."""
     there = observer([], [], monkeypatch)
-    there.site.nodes = Nodes([SimpleNamespace(name="n1")])
     now = {
         part: {item: state for item, state in (items | edits.get(part, {})).items() if state is not None}
         for part, items in SITE.items()
@@ -326,11 +324,11 @@ def audited(edits: dict[str, Any], monkeypatch: pytest.MonkeyPatch, *, logs: boo
     monkeypatch.setattr(files, "writes", writes)
     monkeypatch.setattr(configuration, "read", lambda observer, names: now)
     monkeypatch.setattr(as_found, "wait_until", lambda condition, within, observer, every: condition.ask(observer))
-    found = SimpleNamespace(configuration=SITE, configured_at=5.0)
-    return ask("configuration", SimpleNamespace(found=found, observer=there, victims={"n1"}))
+    found = replace(EMPTY, configuration=SITE)
+    return ask("configuration", fake(audits.Scene, found=found, observer=there, victims={"n1"}))
 
 
-def ask(name: str, scene: SimpleNamespace) -> list[tuple[str, ...]]:
+def ask(name: str, scene: audits.Scene) -> list[tuple[str, ...]]:
     (audit,) = (audit for audit in audits.CLUSTER if audit.name == name)
     return [(found.code, found.level, found.subject) for found in audit.ask(scene).findings]
 
@@ -381,8 +379,8 @@ def test_a_rule_that_somebody_typed_warns_once(monkeypatch) -> None:
     before = {"HA rules": "read", "Ceph flags": "nothing", "HA armed": "yes"}
     now = before | {"HA rule pin": "nodes=n1"}
     monkeypatch.setattr(as_found.settings, "of_the_cluster", lambda observer: now)
-    found = SimpleNamespace(settings=before, configured_at=5.0)
-    scene = SimpleNamespace(found=found, observer=observer([], [], monkeypatch))
+    found = replace(EMPTY, settings=before)
+    scene = fake(audits.Scene, found=found, observer=observer([], [], monkeypatch))
     assert ask("settings", scene) == [(WARNS, "warning", "HA rule pin")]
     assert ask("settings", scene) == []
     now |= {"Ceph flags": "noout", "HA armed": "unknown"}

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
 from functools import cache
-from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
@@ -12,8 +11,9 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
+from fake_site import ManualClock, fake_observer
 
-from pytest_pveha.clock import LiveClock
+from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.errors import Unreachable
 from pytest_pveha.handles.application import Page
 from pytest_pveha.handles.guest import Guest
@@ -48,11 +48,7 @@ def guest(*answers: str | Exception, certificate: bytes = b"") -> Guest:
 
 
 def observer(one: Guest) -> Observer:
-    """A site with that guest."""
-    cluster = SimpleNamespace(proxmox=True, guests=lambda deadline: {})
-    clock = LiveClock()
-    clock.sleep = lambda seconds: None  # type: ignore[method-assign]
-    return cast("Observer", SimpleNamespace(site=SimpleNamespace(cluster=cluster, clock=clock, guests=(one,))))
+    return fake_observer(clock=ManualClock(utc=LiveClock().now().utc / SECOND), guests=[one], cluster=dict(guests={}))
 
 
 def found(one: Guest, before: Marks) -> list[str]:

@@ -2,21 +2,18 @@
 
 from __future__ import annotations
 
-from contextlib import nullcontext
 from dataclasses import replace
-from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any
 
 import pytest
+from fake_site import ManualClock, fake_observer
 
-from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError, Unreachable
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import snapshot
 from pytest_pveha.observe.state.at_the_end import surroundings, without_trace
 from pytest_pveha.observe.state.settings import changed
 from pytest_pveha.observe.state.snapshot import Snapshot, differences, take_with_retries
-from tests.unit.observe.test_guests import Passing
 
 FOUND = Snapshot(
     cluster="c",
@@ -85,23 +82,21 @@ def test_storages_that_came_are_no_difference_and_those_unseen_are() -> None:
 
 def test_one_late_answer_costs_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     """The site is asked again while it may be about to answer, and then what it said last is told."""
-    clock, answers = Passing(), iter([Unreachable("n1 is late"), FOUND])
+    clock, answers = ManualClock(), iter([Unreachable("n1 is late"), FOUND])
 
     def take(observer: Observer) -> Snapshot:
-        clock.mono += 10 * SECOND
+        clock.sleep(10)
         if isinstance(answer := next(answers, Unreachable("n2 is gone")), Exception):
             raise answer
         return answer
 
     monkeypatch.setattr(snapshot, "take", take)
-    seen = SimpleNamespace(site=SimpleNamespace(clock=clock), waiting=nullcontext, tell=lambda waiting_for, saw: None)
-    seen.keep_looking = lambda: None
-    observer = cast("Observer", seen)
+    observer = fake_observer(clock=clock)
     assert take_with_retries(observer) is FOUND
-    begin = clock.mono
+    begin = clock.seconds
     with pytest.raises(SiteError, match="n2 is gone"):
         take_with_retries(observer)
-    assert clock.mono - begin < 90 * SECOND
+    assert clock.seconds - begin < 90
 
 
 def test_a_snapshot_without_what_came_later_can_be_read() -> None:

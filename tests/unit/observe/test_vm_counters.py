@@ -1,29 +1,25 @@
 """What QEMU's counters show: pauses, reboots from inside, and failed disk requests."""
 
-from types import SimpleNamespace
-
 import pytest
+from fake_site import ManualClock, fake_observer
 
-from pytest_pveha.clock import SECOND, Instant
 from pytest_pveha.handles.vm_counts import Counts
 from pytest_pveha.observe.watchers.vm_counters import VmCounters
 
-IDLE = SimpleNamespace(wake=lambda: None, join=lambda: None)
-
 
 def after_ten_minutes(before, now):
-    """Return the counters of a VM with these counts, the journal's lines, and the node's VMs."""
-    time, vms, lines = [0], {"vm:101": before}, []
-    clock = SimpleNamespace(now=lambda: Instant(time[0], time[0]), deadline=lambda seconds: None, spawn=lambda *_: IDLE)
-    cluster = SimpleNamespace(proxmox=True, vm_counts=lambda node, deadline: vms)
-    observer = SimpleNamespace(
-        site=SimpleNamespace(clock=clock, cluster=cluster, nodes=SimpleNamespace(names=("pve1",))),
-        write=lambda kind, data: lines.append(data.get("what") or data["saw"]),
-        last=lambda what: "online",
+    """Return the counters of a VM with these counts, their observer, and the node's VMs."""
+    clock, vms = ManualClock(0, late_tasks=True), {"vm:101": before}
+    observer = fake_observer(
+        clock=clock, nodes=["pve1"], cluster=dict(vm_counts=vms), seen={"membership/pve1": "online"}
     )
     counters = VmCounters(observer, ["vm:101"])
-    time[0], vms["vm:101"] = 600 * SECOND, now
-    return counters, lines, vms
+    clock.seconds, vms["vm:101"] = 600, now
+    return counters, observer, vms
+
+
+def written(observer):
+    return [data.get("what") or data["saw"] for _, data in observer.lines]
 
 
 @pytest.mark.parametrize(
@@ -33,9 +29,9 @@ def after_ten_minutes(before, now):
 )
 def test_a_new_qemu_is_no_reboot_from_inside(age, faults, told):
     """After its node's reset it may even have the pid that it had before."""
-    counters, lines, _ = after_ten_minutes(Counts(100, 50, 0), Counts(age, faults, 0))
+    counters, observer, _ = after_ten_minutes(Counts(100, 50, 0), Counts(age, faults, 0))
     counters.stop()
-    assert lines == told
+    assert written(observer) == told
 
 
 @pytest.mark.parametrize(
@@ -60,9 +56,9 @@ def test_failures_are_remembered_when_their_qemu_ends():
 @pytest.mark.parametrize(("before", "now"), [(0, None), (None, 0)])
 def test_a_missing_count_is_listed_as_not_observed(before, now):
     """It must not look like zero failed requests."""
-    counters, lines, _ = after_ten_minutes(Counts(100, 50, before), Counts(700, 60, now))
+    counters, observer, _ = after_ten_minutes(Counts(100, 50, before), Counts(700, 60, now))
     counters.stop()
-    assert lines == ["not observed: QEMU didn't report them for vm:101"]
+    assert written(observer) == ["not observed: QEMU didn't report them for vm:101"]
 
 
 @pytest.mark.parametrize(
@@ -71,17 +67,17 @@ def test_a_missing_count_is_listed_as_not_observed(before, now):
 )
 def test_a_qemu_that_halts_during_the_test_is_written_once(before, now, told):
     """A guest may go to sleep by itself."""
-    counters, lines, _ = after_ten_minutes(Counts(100, 50, 0, before), Counts(700, 60, 0, now))
+    counters, observer, _ = after_ten_minutes(Counts(100, 50, 0, before), Counts(700, 60, 0, now))
     counters.failed()
     counters.stop()
-    assert lines == told
+    assert written(observer) == told
 
 
 def test_each_reboot_between_two_readings_is_written():
     """The balloon driver is silent while the guest boots."""
-    counters, lines, vms = after_ten_minutes(Counts(100, 50, 0), Counts(700, 9, 0))
+    counters, observer, vms = after_ten_minutes(Counts(100, 50, 0), Counts(700, 9, 0))
     for faults in (40, None, 8):
         counters.failed()
         vms["vm:101"] = Counts(700, faults, 0)
     counters.stop()
-    assert lines == ["reboots/vm:101"] * 2
+    assert written(observer) == ["reboots/vm:101"] * 2

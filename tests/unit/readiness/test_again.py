@@ -3,9 +3,8 @@
 from types import SimpleNamespace
 
 import pytest
+from fake_site import fake_observer
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.observe.answer import no, wrong, yes
 from pytest_pveha.readiness import again
 from pytest_pveha.readiness.check import Check
@@ -48,8 +47,8 @@ def site(monkeypatch):
     monkeypatch.setattr(again, "PARTS", {"site": lambda site: True})
     monkeypatch.setattr(again, "REGISTERED", {"site": {check.name: check for check in checks}})
     monkeypatch.setattr(again, "wait_until", lambda condition, *_, **__: state.waits.append(condition.name))
-    nodes = Nodes(SimpleNamespace(name=name) for name in ("n1", "n2"))
-    observer = SimpleNamespace(site=SimpleNamespace(clock=LiveClock(), nodes=nodes), last=state.boots.get)
+    observer = fake_observer(nodes=("n1", "n2"))
+    observer.last = state.boots.get
     state.begin = lambda **levels: again.RepeatedChecks(observer, Levels(levels))
     state.checks = state.begin()
     state.asked.clear()

@@ -7,14 +7,14 @@ from typing import Any
 import pytest
 
 from pytest_pveha.readiness.capacity import capacity
-from tests.unit.readiness.design_site import GIB, FakeSite
+from tests.unit.readiness.design_site import GIB, DesignSite
 
 FAILS = [("capacity", "fail", f"vm:10{number}") for number in (1, 2, 3)]
 WARNS = [("capacity-tight", "warning", f"vm:10{number}") for number in (1, 2, 3)]
 
 
-def one_on_each(gib: int, kind: str = "vm", used: int = 0, **config: Any) -> FakeSite:
-    site = FakeSite()
+def one_on_each(gib: int, kind: str = "vm", used: int = 0, **config: Any) -> DesignSite:
+    site = DesignSite()
     for number in (1, 2, 3):
         site.guest(f"{kind}:10{number}", f"n{number}", gib, **config)["mem"] = used * GIB
     return site
@@ -50,7 +50,7 @@ def test_memory_that_a_vm_can_do_without_makes_it_a_warning(settings: dict[str, 
 @pytest.mark.parametrize(("part", "key", "gib"), [("ksm", "shared", 16), ("swap", "total", 32)])
 def test_ksm_and_swap_count_as_room(part: str, key: str, gib: int) -> None:
     site = one_on_each(48)
-    for name in site.nodes:
+    for name in site.outputs:
         site.replies[f"/nodes/{name}/status"][part][key] = gib * GIB
     assert site.found(capacity) == WARNS
 
@@ -69,14 +69,14 @@ def test_what_the_interlock_would_refuse_warns() -> None:
 
 @pytest.mark.parametrize("ha", ["", "ignored", "stopped"])
 def test_a_guest_that_ha_does_not_restart_needs_no_room_but_takes_some(ha: str) -> None:
-    site = FakeSite(2)
+    site = DesignSite(2)
     site.guest("vm:101", "n1", 48, ha=ha)
     site.guest("vm:102", "n2", 48)
     assert site.found(capacity) == [("capacity", "fail", "vm:102")]
 
 
 def test_a_stopped_guest_takes_no_room() -> None:
-    site = FakeSite(2)
+    site = DesignSite(2)
     site.guest("vm:101", "n1", 48, ha="")["status"] = "stopped"
     site.guest("vm:102", "n2", 48)
     assert site.found(capacity) == []
@@ -84,7 +84,7 @@ def test_a_stopped_guest_takes_no_room() -> None:
 
 @pytest.mark.parametrize(("nodes", "found"), [("n1,n2", FAILS[:1]), ("n1,n3", []), ("n1", [])])
 def test_only_nodes_that_the_rules_allow_count(nodes: str, found: object) -> None:
-    site = FakeSite()
+    site = DesignSite()
     site.guest("vm:101", "n1", 48)
     site.guest("vm:102", "n2", 48)
     site.bind("vm:101", nodes)

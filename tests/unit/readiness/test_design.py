@@ -9,7 +9,7 @@ import pytest
 from pytest_pveha.readiness.cephfs import standby_mds
 from pytest_pveha.readiness.defaults import ha_coverage, shutdown_policy, softdog
 from pytest_pveha.readiness.maintenance import spare_votes
-from tests.unit.readiness.design_site import FakeSite
+from tests.unit.readiness.design_site import DesignSite
 
 
 @pytest.mark.parametrize(
@@ -17,20 +17,20 @@ from tests.unit.readiness.design_site import FakeSite
     [(None, "warning"), ("freeze", "warning"), ("failover", "warning"), ("migrate", ""), ("hibernate", "?")],
 )
 def test_a_shutdown_policy_other_than_migrate_warns(policy: str | None, level: str) -> None:
-    site = FakeSite()
+    site = DesignSite()
     site.replies["/cluster/options"] = {"ha": {"shutdown_policy": policy}} if policy else {}
     assert site.found(shutdown_policy) == ([("shutdown-policy", level, "")] if level else [])
 
 
 def test_the_fix_of_the_shutdown_policy_keeps_other_options() -> None:
-    site = FakeSite()
+    site = DesignSite()
     site.replies["/cluster/options"] = {"ha": {"shutdown_policy": "freeze", "other": "7"}}
     (finding,) = site.findings(shutdown_policy)
     assert "`pvesh set /cluster/options --ha shutdown_policy=migrate,other=7`" in finding.remedy
 
 
 def test_running_guests_without_ha_are_one_warning() -> None:
-    site = FakeSite()
+    site = DesignSite()
     site.guest("vm:101", "n1")
     site.guest("vm:102", "n1", ha="")["status"] = "stopped"
     assert site.found(ha_coverage) == []
@@ -41,10 +41,10 @@ def test_running_guests_without_ha_are_one_warning() -> None:
 
 
 def test_softdog_warns() -> None:
-    site = FakeSite(2)
-    site.nodes["n1"].outputs["watchdog-mux"] = "Watchdog driver 'iTCO_wdt', version 2\n"
+    site = DesignSite(2)
+    site.outputs["n1"]["watchdog-mux"] = "Watchdog driver 'iTCO_wdt', version 2\n"
     assert site.found(softdog) == [("softdog", "?", "")]
-    site.nodes["n2"].outputs["watchdog-mux"] = "Watchdog driver 'Software Watchdog', version 0\n"
+    site.outputs["n2"]["watchdog-mux"] = "Watchdog driver 'Software Watchdog', version 0\n"
     assert [(one.level, one.fields) for one in site.findings(softdog)] == [("warning", {"nodes": ["n2"]})]
 
 
@@ -66,8 +66,8 @@ STOPS = [("maintenance-quorum", "warning", "")]
     ],
 )
 def test_votes_say_which_losses_stop_the_cluster(nodes: int, expected: int, quorum: int, found: object) -> None:
-    site = FakeSite(nodes)
-    site.nodes["n1"].outputs["corosync-quorumtool"] = (
+    site = DesignSite(nodes)
+    site.outputs["n1"]["corosync-quorumtool"] = (
         f"Nodes: {nodes}\nQuorate: Yes\nExpected votes: {expected}\nTotal votes: {expected}\nQuorum: {quorum}\n"
     )
     assert site.found(spare_votes) == found
@@ -95,6 +95,6 @@ ACTIVE = mds("n1", "up:active", "a")
     ],
 )
 def test_each_active_mds_needs_a_standby_on_another_host(servers: list[dict[str, Any]], level: str) -> None:
-    site = FakeSite()
+    site = DesignSite()
     site.replies["/nodes/n1/ceph/mds"] = servers
     assert [found[1] for found in site.found(standby_mds)] == ([level] if level else [])

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from pytest_pveha.readiness.host_settings import pages_and_mtu, pending_changes
-from tests.unit.readiness.design_site import FakeSite
+from tests.unit.readiness.design_site import DesignSite
 
 MISSING, UNRESERVED = ("huge-pages-missing", "fail", "vm:101"), ("huge-pages-unreserved", "warning", "vm:101")
 TOO_SMALL, DIFFERS = ("bridge-mtu-too-small", "fail", "vm:101"), ("bridge-mtu-differs", "warning", "vmbr0")
@@ -27,17 +27,17 @@ MAC = "BC:24:11:00:00:01"
     ],
 )
 def test_huge_pages(wanted: str, free_on_n2: int | None, found: object) -> None:
-    site = FakeSite(2)
+    site = DesignSite(2)
     site.guest("vm:101", "n1", 4, hugepages=wanted)
-    for node, free in zip(site.nodes.values(), (0, free_on_n2), strict=True):
-        node.outputs = {"-2048kB": "0\n"} | ({} if free is None else {"-1048576kB": f"{free}\n"})
+    for outputs, free in zip(site.outputs.values(), (0, free_on_n2), strict=True):
+        outputs |= {"-2048kB": "0\n"} | ({} if free is None else {"-1048576kB": f"{free}\n"})
     assert site.found(pages_and_mtu) == found
 
 
-def with_bridges(*mtus: int) -> FakeSite:
-    site = FakeSite(len(mtus))
-    for node, mtu in zip(site.nodes.values(), mtus, strict=True):
-        node.outputs["addr show"] = json.dumps([{"ifname": "vmbr0", "mtu": mtu}])
+def with_bridges(*mtus: int) -> DesignSite:
+    site = DesignSite(len(mtus))
+    for outputs, mtu in zip(site.outputs.values(), mtus, strict=True):
+        outputs["addr show"] = json.dumps([{"ifname": "vmbr0", "mtu": mtu}])
     return site
 
 
@@ -74,7 +74,7 @@ def test_a_node_that_a_rule_excludes_or_may_exclude_fails_nothing(more: dict[str
 
 
 def test_pending_changes_are_named_without_their_values() -> None:
-    site = FakeSite()
+    site = DesignSite()
     site.guest("vm:101", "n1")
     site.guest("vm:102", "n1", ha="")
     site.replies["/nodes/n1/qemu/101/pending"] = [

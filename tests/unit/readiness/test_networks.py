@@ -14,19 +14,19 @@ from pytest_pveha.readiness.networks import (
     corosync_dedicated,
     corosync_redundancy,
 )
-from tests.unit.readiness.design_site import FakeSite
+from tests.unit.readiness.design_site import DesignSite
 
 UNDECLARED = ("not-in-inventory", "warning", "")
 
 
-def wired(*rings: str, mode: str = "802.3ad", lldp: str = "", bridge: str = "bridge") -> FakeSite:
+def wired(*rings: str, mode: str = "802.3ad", lldp: str = "", bridge: str = "bridge") -> DesignSite:
     """Two nodes whose corosync links go over these interfaces. vmbr0 has the node's own address, on bond0.
 
     Args:
         lldp: the neighbours, such as ``eno1=a eno2=b``.
     """
-    site = FakeSite(2)
-    for number, node in enumerate(site.nodes.values(), 1):
+    site = DesignSite(2)
+    for number, outputs in enumerate(site.outputs.values(), 1):
         links: dict[str, dict[str, Any]] = {
             "eno1": {},
             "eno2": {},
@@ -40,8 +40,8 @@ def wired(*rings: str, mode: str = "802.3ad", lldp: str = "", bridge: str = "bri
         for link, name in enumerate(rings):
             links[name].setdefault("addr_info", []).append({"local": f"10.0.{link}.{number}"})
             site.replies["/cluster/config/nodes"][number - 1][f"ring{link}_addr"] = f"10.0.{link}.{number}"
-        node.outputs["addr show"] = json.dumps([{"ifname": name, **link} for name, link in links.items()])
-        node.outputs["lldpctl"] = "".join(
+        outputs["addr show"] = json.dumps([{"ifname": name, **link} for name, link in links.items()])
+        outputs["lldpctl"] = "".join(
             f"lldp.{nic}.via=LLDP\nlldp.{nic}.chassis.mac=id-of-{name}\nlldp.{nic}.chassis.name={name}\n"
             for nic, name in (pair.split("=") for pair in lldp.split())
         )
@@ -118,12 +118,12 @@ def test_mode_of_a_bond_below_corosync(link: str, mode: str, level: str) -> None
 def test_a_bridge_over_one_nic_warns_on_a_node_without_bonds() -> None:
     site = wired("eno1", lldp="eno3=a eno4=b")
     links = [{"ifname": "eno1", "master": "vmbr0"}, {"ifname": "vmbr0", "linkinfo": {"info_kind": "bridge"}}]
-    site.nodes["n2"].outputs["addr show"] = json.dumps(links)
+    site.outputs["n2"]["addr show"] = json.dumps(links)
     (finding,) = site.findings(bond_switches)
     assert (finding.code, finding.level, finding.fields) == ("no-bond", "warning", {"nodes": ["n2"]})
 
 
-def sharing(site: FakeSite) -> list[str]:
+def sharing(site: DesignSite) -> list[str]:
     return [kind for finding in site.findings(corosync_dedicated) for kind in finding.fields["traffic"]]
 
 
@@ -145,8 +145,8 @@ def test_the_migration_network_replaces_the_nodes_own_address() -> None:
 def test_the_route_to_a_storage_of_guests_counts(server: str, content: str, shared: list[str]) -> None:
     site = wired("eno1")
     site.replies["/storage"] = [{"storage": "san", "type": "iscsi", "portal": server, "content": content}]
-    for node in site.nodes.values():
-        node.outputs["route get"] = '[{"dev": "eno1.5"}]'
+    for outputs in site.outputs.values():
+        outputs["route get"] = '[{"dev": "eno1.5"}]'
     assert sharing(site) == shared
 
 

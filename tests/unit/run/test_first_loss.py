@@ -8,6 +8,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
+from fake_site import FakeObserver, fake_observer
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.faults.power import PowerCut
@@ -62,19 +63,14 @@ def test_without_a_terminal_the_run_ends() -> None:
     assert "`after_first_loss: continue`" in why
 
 
-def announcing(command: list[str] | None, *, simulated: bool = False) -> tuple[Guard, list[str]]:
-    """The guard of a site with that command, and what it says."""
-    said: list[str] = []
+def announcing(command: list[str] | None, *, simulated: bool = False) -> tuple[Guard, FakeObserver]:
+    """The guard of a site with that command, and its observer."""
     site = SimpleNamespace(name="prod", notify=command)
     inventory: Any = SimpleNamespace(model=SimpleNamespace(site=site), simulated=simulated)
-    observer: Any = SimpleNamespace(
-        site=SimpleNamespace(clock=LiveClock()),
-        write=lambda kind, data: said.append(data["text"]),
-        tell=lambda waiting, saw: None,
-    )
+    observer = fake_observer(clock=LiveClock())
     guard = Guard(inventory, observer, cast("Any", None))
     guard.takes = 1200.0
-    return guard, said
+    return guard, observer
 
 
 WRITES = "import os, sys; open(sys.argv[1], 'a').write(' '.join(os.environ[f'PVEHA_{name}'] for name in sys.argv[2:]))"
@@ -84,9 +80,9 @@ WRITES = "import os, sys; open(sys.argv[1], 'a').write(' '.join(os.environ[f'PVE
 def test_the_sites_command_knows_node_fault_and_time(tmp_path: Path, simulated: bool) -> None:
     """It is called without a shell before the loss of a node, and never for a simulated one."""
     words = [sys.executable, "-c", WRITES, str(tmp_path / "$HOME"), "SITE", "NODE", "FAULT", "EXPECTED_SECONDS"]
-    guard, said = announcing(words, simulated=simulated)
+    guard, observer = announcing(words, simulated=simulated)
     guard.announce(PowerCut("pve1"))
-    assert said == []
+    assert observer.lines == []
     written = (tmp_path / "$HOME").read_text() if (tmp_path / "$HOME").exists() else ""
     assert written == ("" if simulated else "prod pve1 power-cut 1200")
 
@@ -97,7 +93,7 @@ def test_the_sites_command_knows_node_fault_and_time(tmp_path: Path, simulated: 
 )
 def test_a_command_that_fails_is_reported(command: list[str], why: str) -> None:
     """The run goes on."""
-    guard, said = announcing(command)
+    guard, observer = announcing(command)
     guard.announce(PowerCut("pve1"))
-    assert len(said) == 1
-    assert f"the command site.notify {why}" in said[0]
+    (note,) = observer.written("note")
+    assert f"the command site.notify {why}" in note["text"]

@@ -3,9 +3,9 @@
 from types import SimpleNamespace
 
 import pytest
+from fake_site import fake, fake_observer, guest
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.handles.guest import Guest, Guests
+from pytest_pveha.observe.audits import Scene
 from pytest_pveha.observe.state.same_guest import AGENT_OR_PAGE_SILENT, OTHER_NAME, Marks
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.scenario import as_before
@@ -32,13 +32,10 @@ def site(monkeypatch):
     monkeypatch.setattr(as_before, "wait_until", lambda *_, **__: None)
     monkeypatch.setattr(as_before.same_guest, "read_marks", read_marks)
     monkeypatch.setattr(as_before.same_guest, "compare", compare)
-    guests = Guests(Guest(sid, "gold", None, (), canary=True) for sid in HOME)
     seen = {"service/vm:101": "started@n2", "service/vm:102": "started@n1"}
-    observer = SimpleNamespace(
-        site=SimpleNamespace(clock=LiveClock(), guests=guests), last=seen.get, write=lambda kind, data: None
-    )
+    observer = fake_observer(guests=[guest(sid, canary=True) for sid in HOME], seen=seen)
     state.before = as_before.Baseline(observer, (), Levels())
-    state.scene = SimpleNamespace(running=lambda: HOME, restarted=lambda: {"vm:101": "n1"})
+    state.scene = fake(Scene, running=HOME, restarted={"vm:101": "n1"})
     return state
 
 

@@ -3,10 +3,10 @@
 from types import SimpleNamespace
 
 import pytest
+from fake_site import ManualClock, fake, fake_observer, guest
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.handles.guest import Guest
 from pytest_pveha.judge.measured import Measured
+from pytest_pveha.observe.audits import Scene
 from pytest_pveha.scenario import speed
 from pytest_pveha.scenario.objectives import Default
 
@@ -17,18 +17,17 @@ def audit(monkeypatch):
     monkeypatch.setattr(speed, "work_under_way", lambda observer: "")
 
     def ask(*timings, objective=1.5):
-        left, lines = list(timings), []
-        clock = LiveClock()
-        clock.deadline = lambda seconds: SimpleNamespace(expired=lambda: not left)
+        left, clock = list(timings), ManualClock()
 
         def slowdowns(places, seconds):
             times = left.pop(0)
+            clock.sleep(1 if left else 86400)
             return [] if times is None else [("vm:101", "its writes take", Measured(times, times, times, "times"))]
 
-        site = SimpleNamespace(clock=clock, guests=[Guest("vm:101", "gold", None, (), canary=True)])
-        observer = SimpleNamespace(site=site, tell=lambda *_: None, write=lambda kind, data: lines.append(data))
-        scene = SimpleNamespace(observer=observer, restarted=lambda: {"vm:101": "n1", "vm:900": "n1"})
-        return speed.as_fast(scene, SimpleNamespace(slowdowns=slowdowns), objective), lines
+        observer = fake_observer(clock=clock, guests=[guest(canary=True)])
+        scene = fake(Scene, observer=observer, restarted={"vm:101": "n1", "vm:900": "n1"})
+        answer = speed.as_fast(scene, SimpleNamespace(slowdowns=slowdowns), objective)
+        return answer, [data for _, data in observer.lines]
 
     return ask
 
