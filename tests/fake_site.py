@@ -75,6 +75,11 @@ def fake(real: type[T], /, **answers: Any) -> T:
     return state(handle, **answers)
 
 
+def methods(model: object, *names: str) -> dict[str, Any]:
+    """Return these methods of a test's own object as answers, for a handle whose answers depend on each other."""
+    return {name: getattr(model, name) for name in names}
+
+
 def _unstated(real: Callable[..., Any]) -> Callable[..., NoReturn]:
     def method(self: object, /, *args: object, **kwargs: object) -> NoReturn:
         # no `except Exception` of the product catches this

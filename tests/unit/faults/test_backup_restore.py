@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import inspect
 from dataclasses import dataclass, field, replace
 
 import pytest
-from fake_site import NOW, fake_node, fake_observer
+from fake_site import NOW, fake_node, fake_observer, methods
 
 from pytest_pveha.errors import PreflightRefused, Unreachable
 from pytest_pveha.faults.backup_restore import GuestRestored
@@ -77,7 +76,7 @@ class Copies:
 
 def observer(copies: Copies, disks: dict[str, int] | None = None) -> Observer:
     """Return an observer of one node, on which no guest runs."""
-    answers = {name: method for name, method in inspect.getmembers(copies, inspect.ismethod) if name[0] != "_"}
+    answers = methods(copies, "settings", "restores", "free", "created", "stop_task", "unlock", "destroy")
     node = fake_node(processes=Processes({}, "a boot", NOW, NOW))
     return fake_observer(nodes=[node], copies=answers, backups=dict(disks=disks or {}))
 

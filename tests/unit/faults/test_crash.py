@@ -7,23 +7,22 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any, ClassVar, cast
+from typing import Any, ClassVar
 
 import pytest
+from fake_site import EPOCH, NOW, ManualClock, fake_node, fake_observer, manager, methods, state
 
-from pytest_pveha.clock import SECOND, Deadline, Decided, Instant, LiveClock
+from pytest_pveha.clock import SECOND, Decided
 from pytest_pveha.errors import PreflightRefused, ProtocolError, Unreachable
 from pytest_pveha.faults import resets as crash_resets
 from pytest_pveha.faults.crash import DaemonKilled, DaemonsFrozen, KernelCrash
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.resets import AGAIN, BOOT
-from pytest_pveha.handles.cluster import Exchange, Lrm, Manager, Membership
-from pytest_pveha.handles.guest import Nodes
-from pytest_pveha.handles.node import BmcIdentity, uptime_of
-from pytest_pveha.handles.site import Site
+from pytest_pveha.handles.cluster import Lrm, Manager
+from pytest_pveha.handles.node import BmcIdentity, Node, uptime_of
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.wire.bmc import NodeCommands, PowerReading
 
-NOW = LiveClock().now()
 IDENTITY = "journalctl -b -o cat --no-pager -u watchdog-mux"
 
 
@@ -34,24 +33,19 @@ class Bmc:
     on: bool = True
     mac: str = "02:00:00:00:00:01"
     told: list[str] = field(default_factory=list)
-
-    def power_state(self, deadline: Deadline) -> Bmc:
-        return self
-
-    fresh_power_state = power_state
-
-    def set_power(self, command: str, deadline: Deadline) -> None:
-        self.told.append(command)
-
-    def identity(self, deadline: Deadline) -> dict[str, str]:
-        return {"mac": self.mac}
-
-    def from_a_node(self, secret: str, deadline: Deadline) -> Bmc:
-        return self
-
     reset: ClassVar[tuple[tuple[str, ...], ...]] = ()
-    status = ()
-    secret = ""
+
+    def handle(self) -> dict[str, Any]:
+        def reading() -> PowerReading:
+            return PowerReading(self.on, NOW, NOW, "ipmi")
+
+        return dict(
+            power_state=reading,
+            fresh_power_state=reading,
+            set_power=lambda command: self.told.append(command),
+            identity={"mac": self.mac},
+            from_a_node=NodeCommands((), self.reset, (), (), (), ""),
+        )
 
 
 @dataclass(eq=False)
@@ -60,14 +54,8 @@ class Victim:
 
     site: Field
     name: str = "n1"
-    room: str = "a"
     bmc: Bmc | None = field(default_factory=Bmc)
     pdu: Any = None
-    operator: Any = None
-    bmc_address: None = None
-    bmc_system: None = None
-    bmc_identity: BmcIdentity = field(default_factory=lambda: BmcIdentity(mac="02:00:00:00:00:01"))
-    addresses: tuple[tuple[str, int], ...] = (("127.0.0.1", 9),)
     clients: bool = True
     active_units: frozenset[str] = frozenset({"watchdog-mux", "pve-ha-lrm"})
     halted: frozenset[int] = frozenset()
@@ -80,23 +68,22 @@ class Victim:
     )
     acted: list[str] = field(default_factory=list)
 
-    @property
-    def units(self) -> Victim:
-        return self
+    def node(self) -> Node:
+        return fake_node(
+            self.name,
+            room="a",
+            bmc=self.bmc and self.bmc.handle(),
+            pdu=self.pdu,
+            bmc_identity=BmcIdentity(mac="02:00:00:00:00:01"),
+            addresses=(("127.0.0.1", 9),),
+            units=dict(active=lambda unit: unit in self.active_units),
+            watchdog_has_clients=lambda: self.clients,
+            pids=frozenset({640, 990}),
+            boot_id="a",
+            **methods(self, "command", "act"),
+        )
 
-    def active(self, unit: str, deadline: Deadline) -> bool:
-        return unit in self.active_units
-
-    def watchdog_has_clients(self, deadline: Deadline) -> bool:
-        return self.clients
-
-    def pids(self, deadline: Deadline) -> frozenset[int]:
-        return frozenset({640, 990})
-
-    def boot_id(self, deadline: Deadline) -> str:
-        return "a"
-
-    def command(self, deadline: Deadline, *words: str) -> str:
+    def command(self, *words: str) -> str:
         line = " ".join(words)
         if line == "ps -e -o pid=,stat=":
             return "".join(f"{pid} {'T' if pid in self.halted else 'Ss'}\n" for pid in (640, 990))
@@ -104,7 +91,7 @@ class Victim:
             raise ProtocolError(f"`{line}` ended with status 1")
         return self.says[line]
 
-    def act(self, deadline: Deadline, *words: str) -> str:
+    def act(self, *words: str) -> str:
         if not self.site.answers:
             raise Unreachable("nobody answered")
         self.acted.append(" ".join(words))
@@ -115,51 +102,33 @@ class Victim:
 class Field:
     """A site with one node, alive or silent, and a clock that moves by sleeping."""
 
-    mono: int = 1000 * SECOND
+    clock: ManualClock = field(default_factory=lambda: ManualClock(1000, utc=EPOCH + 1000))
     answers: bool = True
     lrm: str = "active"
     proxmox: bool = True
-    stamp: int = NOW.utc // SECOND
+    stamp: int = EPOCH
     shunned: frozenset[str] = frozenset()
 
     def __post_init__(self) -> None:
         self.victim = Victim(self)
-        self.nodes: Any = Nodes([self.victim])  # type: ignore[list-item]
+        self.others: list[Victim] = []
 
-    @property
-    def clock(self) -> Field:
-        return self
+    def connected(self, pending: Mapping[int, int]) -> dict[int, Decided]:
+        return dict.fromkeys(pending, Decided(self.clock.now().mono, connected=True)) if self.answers else {}
 
-    @property
-    def cluster(self) -> Field:
-        return self
-
-    @property
-    def guests(self) -> Any:
-        return type("None", (), {"sids": ()})
-
-    def now(self) -> Instant:
-        return Instant(self.mono, NOW.utc + self.mono)
-
-    def deadline(self, seconds: float) -> Deadline:
-        return LiveClock().deadline(seconds)
-
-    def sleep(self, seconds: float) -> None:
-        self.mono += round(seconds * SECOND)
-
-    def connected(self, ports: dict[int, int], until: int) -> dict[int, Decided]:
-        return dict.fromkeys(ports, Decided(self.mono, connected=True)) if self.answers else {}
-
-    def membership(self, deadline: Deadline) -> Membership:
-        return Membership("c", True, {"n1": True}, Exchange(NOW, NOW, "n1"))
-
-    def manager(self, deadline: Deadline) -> Manager:
-        lrms = {"n1": Lrm(self.lrm, "active", self.stamp)}
-        return Manager("n2", self.stamp + 1, {"n1": "online"}, {}, lrms, True, Exchange(NOW, NOW, "n1"))
+    def manager(self) -> Manager:
+        return manager(
+            on=["n1"], master="n2", timestamp=self.stamp + 1, lrms={"n1": Lrm(self.lrm, "active", self.stamp)}
+        )
 
 
 def observer(site: Field) -> Observer:
-    return Observer(cast("Site", site), lambda kind, data: None)
+    return fake_observer(
+        clock=state(site.clock, connected=site.connected),
+        nodes=[one.node() for one in (site.victim, *site.others)],
+        guests=(),
+        cluster=methods(site, "manager", "proxmox", "shunned"),
+    )
 
 
 CRASH = KernelCrash("pveha-0a1b2c3d-crash-1", "n1", returns=True)
@@ -282,7 +251,7 @@ def test_a_dead_man_resets_who_is_no_member(
     monkeypatch.setattr(crash_resets, "MEMBERS", str(members))
     monkeypatch.setattr(crash_resets, "AGAIN", 0)
     site = Field()
-    site.nodes = Nodes([site.victim, Victim(site, name="n2")])  # type: ignore[list-item]
+    site.others = [Victim(site, name="n2")]
     monkeypatch.setattr(Bmc, "reset", (("false",), ("sh", "-c", f"echo reset >> {done}")))
     if earlier:
         word.write_text("")
@@ -295,12 +264,12 @@ def test_a_dead_man_resets_who_is_no_member(
 def resets(fault: Fault, site: Field, seen: Observer, seconds: float) -> list[float]:
     """When the node was reset, in seconds, if the heal is tried every minute for so long."""
     assert site.victim.bmc is not None
-    begin, at = site.mono, []
-    while site.mono < begin + seconds * SECOND:
-        before, start = len(site.victim.bmc.told), site.mono
+    begin, at = site.clock.now().mono, []
+    while site.clock.now().mono < begin + seconds * SECOND:
+        before, start = len(site.victim.bmc.told), site.clock.now().mono
         fault.heal(seen)
-        at += [(site.mono - begin) / SECOND] * (len(site.victim.bmc.told) - before)
-        site.mono = start + 60 * SECOND
+        at += [(site.clock.now().mono - begin) / SECOND] * (len(site.victim.bmc.told) - before)
+        site.clock.seconds = start / SECOND + 60
     assert set(site.victim.bmc.told) <= {"reset"}
     return at
 
@@ -360,7 +329,7 @@ def test_frozen_daemons_go_on_and_are_watched() -> None:
     assert site.victim.acted == ["systemctl kill -s CONT pve-ha-lrm"]
     site.victim.halted = frozenset()
     assert FROZEN.healed(seen).verdict == "no"
-    site.sleep(20)
+    site.clock.sleep(20)
     assert FROZEN.healed(seen).verdict == "yes"
 
 
@@ -377,13 +346,13 @@ def test_a_node_that_its_multiplexer_gave_up_is_reset() -> None:
     assert "without a watchdog" in FROZEN.healed(seen).saw
     assert site.victim.bmc is not None
     assert site.victim.bmc.told == []  # its watchdog may still do it
-    site.sleep(20)
+    site.clock.sleep(20)
     FROZEN.heal(seen)
     FROZEN.heal(seen)
     assert site.victim.bmc.told == ["reset"]
     site.victim.active_units = frozenset({"watchdog-mux", "pve-ha-lrm"})
     assert "does not guard its guests again" in FROZEN.healed(seen).saw  # HA has its old word only
-    site.stamp = site.now().utc // SECOND + 1
+    site.stamp = site.clock.now().utc // SECOND + 1
     assert FROZEN.healed(seen).verdict == "yes"
 
 

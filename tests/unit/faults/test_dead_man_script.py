@@ -4,15 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
-from typing import Any, cast
 
 import pytest
+from fake_site import fake_node, fake_site, methods
 
 from pytest_pveha.clock import SECOND, Deadline, Instant, LiveClock
 from pytest_pveha.errors import PreflightRefused, ProtocolError, SiteError, Unreachable
 from pytest_pveha.faults.fault import DeadMan, Undo
 from pytest_pveha.faults.safety.dead_man import ACT, Armed, DeadMen, Fired, remembered
-from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node, Uptime, uptime_of
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.handles.site import Site
@@ -35,49 +34,35 @@ class Host:
     files: list[str] = field(default_factory=lambda: ["power-cut-1.json", "power-cut-1.sh", "power-cut-1.fired"])
     disarmed: list[str] = field(default_factory=list)
 
-    @property
-    def disk(self) -> Any:
-        return self
+    def node(self) -> Node:
+        units = dict(methods(self, "disarm", "arm_for_good"), arm=None, active=lambda: self.reached, listed=[])
+        disk = dict(methods(self, "names", "remove", "write"), read=self.kept)
+        return fake_node(self.name, disk=disk, units=units, **methods(self, "act", "uptime"))
 
-    @property
-    def units(self) -> Any:
-        return self
-
-    def names(self, folder: str, deadline: Deadline) -> list[str]:
+    def names(self, folder: str) -> list[str]:
         if not self.reached:
             raise Unreachable("silent")
         return list(self.files)
 
-    def read(self, path: str, deadline: Deadline) -> str:
-        return self.kept
-
-    def remove(self, deadline: Deadline, *paths: str) -> None:
+    def remove(self, *paths: str) -> None:
         self.files = [name for name in self.files if not any(path.endswith(name) for path in paths)]
 
-    def disarm(self, tag: str, deadline: Deadline) -> None:
+    def disarm(self, tag: str) -> None:
         self.disarmed.append(tag)
 
-    def write(self, path: str, text: str, deadline: Deadline) -> None:
+    def write(self) -> None:
         if not self.reached:
             raise Unreachable("silent")
 
-    def act(self, deadline: Deadline, *words: str) -> None:
+    def act(self, *words: str) -> str:
         if not self.tool:
             raise SiteError(f"node {self.name}: {words[0]}: command not found")
+        return ""
 
-    def arm(self, tag: str, seconds: float, script: str, deadline: Deadline) -> None:
-        """A timer that a reset takes away."""
-
-    def arm_for_good(self, tag: str, seconds: float, script: str, deadline: Deadline) -> None:
+    def arm_for_good(self) -> None:
         """A timer that outlives a reset."""
 
-    def active(self, unit: str, deadline: Deadline) -> bool:
-        return self.reached
-
-    def listed(self, pattern: str, deadline: Deadline) -> list[str]:
-        return []
-
-    def uptime(self, deadline: Deadline) -> tuple[Uptime, Instant, Instant]:
+    def uptime(self) -> tuple[Uptime, Instant, Instant]:
         if self.age < 0:
             raise ProtocolError("no uptime")
         return Uptime(self.boot_id, self.age), at(1000.0), at(1000.1)
@@ -88,18 +73,8 @@ def at(seconds: float) -> Instant:
 
 
 def dead_men_of(*hosts: Host, lost: Iterable[str] = ()) -> DeadMen:
-    @dataclass
-    class Cluster:
-        shunned: frozenset[str]
-
-    @dataclass
-    class Place:
-        nodes: Nodes
-        clock: LiveClock
-        cluster: Cluster
-
-    nodes = Nodes([cast("Node", host) for host in hosts])
-    return DeadMen(cast("Site", Place(nodes, LiveClock(), Cluster(frozenset(lost)))), "0a1b2c3d")
+    site = fake_site(nodes=[host.node() for host in hosts], clock=LiveClock(), cluster=dict(shunned=frozenset(lost)))
+    return DeadMen(site, "0a1b2c3d")
 
 
 def two_of(*hosts: Host, lasting: bool) -> DeadMan:
@@ -127,16 +102,17 @@ def test_the_first_that_can_are_armed() -> None:
 
 
 def test_a_room_of_slow_bmcs_leaves_time_to_arm() -> None:
-    """However long the checks take, the timer has its own time: else no power cut of a whole room was ever allowed."""
+    """The timer has its own deadline, however long the checks take."""
     clock = LiveClock()
 
     class Slow(Host):
         checked = until = 0
 
-        def act(self, deadline: Deadline, *words: str) -> None:
+        def act(self, *words: str) -> str:
             self.checked = clock.now().mono
+            return ""
 
-        def arm_for_good(self, tag: str, seconds: float, script: str, deadline: Deadline) -> None:
+        def arm_for_good(self, deadline: Deadline) -> None:
             self.until = deadline.mono
 
     hosts = (Slow("n1"), Slow("n2"))
@@ -244,34 +220,17 @@ class Shelf:
     full: bool = False
     files: dict[str, str] = field(default_factory=dict)
 
-    @property
-    def disk(self) -> Any:
-        return self
-
-    def write(self, path: str, content: str, deadline: Deadline) -> None:
+    def write(self, path: str, content: str) -> None:
         if self.full:
             raise Unreachable("No space left on device")
         self.files[path] = content
 
-    def read(self, path: str, deadline: Deadline) -> str:
+    def read(self, path: str) -> str:
         return self.files[path]
 
-    def names(self, folder: str, deadline: Deadline) -> list[str]:
+    def names(self, folder: str) -> list[str]:
         depth = folder.count("/") + 1
         return sorted({path.split("/")[depth] for path in self.files if path.startswith(f"{folder}/")})
-
-
-@dataclass
-class Field:
-    """Three such nodes, of which one may be down because of us."""
-
-    nodes: Nodes
-    shunned: frozenset[str] = frozenset()
-    clock: LiveClock = field(default_factory=LiveClock)
-
-    @property
-    def cluster(self) -> Any:
-        return self
 
 
 PULL = Question("0a1b2c3d", "cord-pulled-1-pull", "pull ALL power cords of n1 now", "J. Doe", 1)
@@ -280,8 +239,8 @@ PULL = Question("0a1b2c3d", "cord-pulled-1-pull", "pull ALL power cords of n1 no
 def shelves(*full: str, shunned: str = "") -> tuple[Site, list[Shelf]]:
     """n1 to n3, of which these take nothing."""
     found = [Shelf(name, name in full) for name in ("n1", "n2", "n3")]
-    away = frozenset({shunned} if shunned else ())
-    return cast("Site", Field(Nodes([cast("Node", each) for each in found]), away)), found
+    nodes = [fake_node(one.name, disk=methods(one, "write", "read", "names")) for one in found]
+    return fake_site(nodes=nodes, cluster=dict(shunned=frozenset({shunned} if shunned else ()))), found
 
 
 def test_what_a_person_was_asked_is_known_elsewhere() -> None:
@@ -291,6 +250,7 @@ def test_what_a_person_was_asked_is_known_elsewhere() -> None:
     assert dead_men.asked(PULL, None)
     asked = remembered(site)["0a1b2c3d"].asked["cord-pulled-1-pull"]
     assert (asked.text, asked.who, asked.settled, asked.said) == (PULL.text, "J. Doe", False, None)
+    site.clock.sleep(1)
     one.full = True  # it keeps the older copy
     assert dead_men.asked(replace(PULL, settled=True), Said("done", "jdoe"))
     asked = remembered(site)["0a1b2c3d"].asked["cord-pulled-1-pull"]

@@ -2,126 +2,79 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Mapping
+from dataclasses import replace
 from pathlib import Path
-from typing import Any, cast
+from typing import Any
 
 import pytest
+from fake_site import ManualClock, fake_node, fake_site, manager, state
 
-from pytest_pveha.clock import SECOND, Deadline, Instant, LiveClock
+from pytest_pveha.clock import SECOND, Decided
 from pytest_pveha.errors import HarmSeen, PreflightRefused, Unreachable, WrongMachine
 from pytest_pveha.faults.pulled_cords import CordPulled
-from pytest_pveha.handles.cluster import Exchange, Manager, Membership
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.cluster import Exchange, Membership
 from pytest_pveha.handles.rack_operator import RackOperator
-from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.questions import Contact
 from pytest_pveha.record.operator_questions import Desk
+from pytest_pveha.wire.bmc import PowerReading
 
-NOW = LiveClock().now()
 CORD = CordPulled("n1", "cord-pulled-1")
 READY, PULL, PLUG = (f"cord-pulled-1-{word}" for word in ("ready", "pull", "plug"))
 
 
-@dataclass
-class Bmc:
-    """A BMC that is as dead as its node where the mains are gone."""
+class Machine:
+    """A node whose BMC loses power with it, unless the BMC is fed from elsewhere."""
 
-    node: Node
-    on: bool = True
+    def __init__(self, name: str, port: int, clock: ManualClock) -> None:
+        self.clock = clock
+        self.port, self.mains, self.kernel, self.on, self.bmc_elsewhere = port, True, True, True, False
+        bmc = dict(power_state=self.power_state, fresh_power_state=self.power_state, set_power=self.set_power)
+        operator = RackOperator("J. Doe", "", 60.0)
+        self.node = fake_node(name, bmc=bmc, room="a", operator=operator, addresses=(("127.0.0.1", port),))
 
-    def power_state(self, deadline: Deadline) -> Bmc:
-        if not self.node.mains and not self.node.bmc_elsewhere:
+    def power_state(self) -> PowerReading:
+        if not self.mains and not self.bmc_elsewhere:
             raise Unreachable("the BMC gave no answer")
-        return self
+        return PowerReading(self.on, self.clock.now(), self.clock.now(), "ipmi")
 
-    fresh_power_state = power_state
-
-    def set_power(self, command: str, deadline: Deadline) -> None:
+    def set_power(self, command: str) -> None:
         self.on = command == "on"
-
-
-@dataclass
-class Node:
-    """A node with its port, mains and person."""
-
-    name: str
-    port: int
-    mains: bool = True
-    kernel: bool = True
-    bmc_elsewhere: bool = False
-    operator: RackOperator | None = field(default_factory=lambda: RackOperator("J. Doe", "", 60.0))
-    room: str = "a"
-
-    def __post_init__(self) -> None:
-        self.bmc: Bmc | None = Bmc(self)
-        self.addresses = (("127.0.0.1", self.port),)
 
     @property
     def lives(self) -> bool:
-        return self.mains and self.kernel and (self.bmc is None or self.bmc.on)
+        return self.mains and self.kernel and self.on
 
 
-class Field:
-    """Two nodes, a clock on which waiting takes no time, and whatever happens at certain seconds."""
+class Scene:
+    """Two nodes, and a run that is about to ask for n1's cord."""
 
-    def __init__(self) -> None:
-        self.mono = 0
-        self.acts: dict[int, Callable[[], object]] = {}
-        self.nodes = Nodes(cast("Any", [Node("n1", 9), Node("n2", 10)]))
-        self.clock = self.cluster = self
-        self.has_ceph = False
+    def __init__(self, desk: Desk) -> None:
+        self.desk, self.clock = desk, state(ManualClock(0), connected=self._connected)
+        self.n1, self.n2 = self._machines = Machine("n1", 9, self.clock), Machine("n2", 10, self.clock)
+        cluster = dict(membership=self._membership, manager=manager(on=["n2"], nodes={}, lrms={}))
+        self.site = fake_site(clock=self.clock, nodes=[self.n1.node, self.n2.node], cluster=cluster)
+        self.written: list[tuple[str, dict[str, Any]]] = []
+        self.observer = self.fresh()
 
-    def now(self) -> Instant:
-        return Instant(self.mono, NOW.utc + self.mono)
-
-    def deadline(self, seconds: float) -> Deadline:
-        return Deadline(cast("Any", self), self.mono + round(seconds * SECOND))
-
-    def sleep(self, seconds: float) -> None:
-        self.sleep_until(self.mono + round(seconds * SECOND))
-
-    def sleep_until(self, mono: int) -> None:
-        self.mono = max(self.mono, mono)
-        for second in [each for each in self.acts if each * SECOND <= self.mono]:
-            self.acts.pop(second)()
-
-    def connected(self, pending: dict[int, int], until: int) -> set[int]:
-        lives = {node.port for node in cast("list[Any]", list(self.nodes)) if node.lives}
-        found = {descriptor for descriptor, port in pending.items() if port in lives}
+    def _connected(self, pending: Mapping[int, int], until: int) -> dict[int, Decided]:
+        lives = {one.port for one in self._machines if one.lives}
+        found = {number: Decided(self.clock.now().mono, True) for number, port in pending.items() if port in lives}
         if not found:
-            self.sleep_until(until)
+            self.clock.sleep_until(until)
         return found
 
-    def membership(self, deadline: Deadline) -> Membership:
-        asked = Exchange(self.now(), self.now(), "n2")
-        return Membership("c", True, {node.name: cast("Any", node).lives for node in self.nodes}, asked)
-
-    def manager(self, deadline: Deadline) -> Manager:
-        return Manager("n2", 101, {}, {}, {}, True, Exchange(self.now(), self.now(), "n2"))
-
-
-@dataclass
-class Scene:
-    """A run about to ask for n1's cord."""
-
-    desk: Desk
-    site: Field = field(default_factory=Field)
-    written: list[tuple[str, dict[str, Any]]] = field(default_factory=list)
-
-    def __post_init__(self) -> None:
-        self.observer = self.fresh()
-        self.n1, self.n2 = cast("list[Any]", list(self.site.nodes))
+    def _membership(self) -> Membership:
+        asked = Exchange(self.clock.now(), self.clock.now(), "n2")
+        return Membership("c", True, {one.node.name: one.lives for one in self._machines}, asked)
 
     def fresh(self) -> Observer:
         """Another process that looks, such as a healer."""
-        site, contact = cast("Site", self.site), Contact(self.desk)
-        return Observer(site, lambda kind, data: self.written.append((kind, data)), contact=contact)
+        return Observer(self.site, lambda *line: self.written.append(line), contact=Contact(self.desk))
 
     def at(self, second: int, act: Callable[[], object]) -> None:
-        self.site.acts[second] = act
+        self.clock.events[second] = act
 
     def says(self, step: str, word: Any = "done") -> Callable[[], object]:
         return lambda: self.desk.say(step, word, "jdoe")
@@ -147,7 +100,7 @@ def test_somebody_must_be_there_first(scene: Scene) -> None:
     assert scene.asked() == [READY]
     with pytest.raises(PreflightRefused, match=r"J\. Doe gave no answer in 60 s"):
         CORD.summon(scene.observer)
-    scene.n1.operator = None
+    scene.n1.node.operator = None
     with pytest.raises(PreflightRefused, match=r"no operator can pull the cord of n1; add nodes\.n1\.operator"):
         CORD.summon(scene.observer)
 
@@ -159,13 +112,10 @@ def test_what_is_dead_already_is_not_pulled(scene: Scene) -> None:
     with pytest.raises(PreflightRefused, match="n1 is silent already"):
         CORD.preflight(scene.observer)
     scene.n1.kernel = True
-    scene.n1.bmc.power_state = scene.n1.bmc.fresh_power_state = _silent
+    silent = Unreachable("the BMC gave no answer")
+    state(scene.n1.node.bmc, power_state=silent, fresh_power_state=silent)
     with pytest.raises(PreflightRefused, match="the BMC of n1 must say that the chassis is on, and is silent"):
         CORD.preflight(scene.observer)
-
-
-def _silent(deadline: Deadline) -> Any:
-    raise Unreachable("no answer")
 
 
 def test_the_cut_is_bounded_by_what_was_seen(scene: Scene) -> None:
@@ -174,7 +124,7 @@ def test_the_cut_is_bounded_by_what_was_seen(scene: Scene) -> None:
     scene.at(20, scene.pulled)
     scene.at(50, scene.says(PULL))
     CORD.inject(scene.observer)
-    assert scene.site.mono < 30 * SECOND
+    assert scene.clock.now().mono < 30 * SECOND
     answer = CORD.took_effect(scene.observer)
     assert answer.verdict == "yes"
     assert answer.bounds is not None
@@ -189,7 +139,7 @@ def test_an_answer_after_the_deed_is_on_record(scene: Scene) -> None:
     CORD.inject(scene.observer)
     scene.at(40, scene.says(PULL))
     for _ in range(3):
-        scene.site.sleep(10)
+        scene.clock.sleep(10)
         scene.observer.look()
     (answer,) = [data for kind, data in scene.written if kind == "answer"]
     assert answer["step"] == PULL
@@ -222,7 +172,7 @@ def test_who_does_not_pull_breaks_nothing(scene: Scene, word: str | None, why: s
         scene.at(20, scene.says(PULL, word))
     with pytest.raises(PreflightRefused, match=why):
         CORD.inject(scene.observer)
-    assert scene.site.mono <= 62 * SECOND
+    assert scene.clock.now().mono <= 62 * SECOND
 
 
 def harm(view: View) -> None:
@@ -284,10 +234,10 @@ def test_seen_dead_and_back_nobody_has_to_say_so(scene: Scene) -> None:
         with pytest.raises(Unreachable):
             CORD.heal(healer)
     assert scene.asked() == [PULL, PLUG]
-    scene.n1.mains, scene.n1.bmc.on = True, False
+    scene.n1.mains, scene.n1.on = True, False
     assert CORD.healed(healer).verdict == "no"
     CORD.heal(healer)
-    assert scene.n1.bmc.on
+    assert scene.n1.on
     assert CORD.healed(healer).verdict == "yes"
 
 

@@ -6,42 +6,24 @@ from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any, cast
 
 import pytest
+from fake_site import NOW, ManualClock, fake_node, fake_site, manager, membership
 
-from pytest_pveha.clock import SECOND, Deadline, Instant, LiveClock
+from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.errors import HarmSeen, SiteBusy, StopAsked, Unreachable
 from pytest_pveha.faults.fault import GuestLoss, QuorumLoss, Reach
 from pytest_pveha.faults.safety.sentinel import Sentinel
 from pytest_pveha.handles.ceph import CephStatus
-from pytest_pveha.handles.cluster import Exchange, GuestRow, Manager, Membership, RecentTask, Service
-from pytest_pveha.handles.guest import Guest, Guests, Nodes
-from pytest_pveha.handles.node import Node, Processes
+from pytest_pveha.handles.cluster import GuestRow, RecentTask
+from pytest_pveha.handles.node import Processes
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.observer import View
 from pytest_pveha.record.lease import Lease
 from pytest_pveha.terms.finding import carried_by
 
 ALL = frozenset({"n1", "n2", "n3"})
-NOW = LiveClock().now()
 RAN = {sid: GuestRow(sid, sid, node, "running", None, 1) for sid, node in (("vm:101", "n1"), ("vm:107", "n3"))}
-
-
-class Clock:
-    """A clock that moves when it is told to, and by the sleeps of those who use it."""
-
-    def __init__(self) -> None:
-        self.mono = 100 * SECOND
-
-    def now(self) -> Instant:
-        return replace(NOW, mono=self.mono)
-
-    def sleep(self, seconds: float) -> None:
-        self.mono += round(seconds * SECOND)
-
-    def deadline(self, seconds: float) -> Deadline:
-        return LiveClock().deadline(seconds)
 
 
 @dataclass
@@ -61,85 +43,42 @@ class Field:
     """Whether a node's own API says nothing of its guests."""
     unread: bool = False
     """Whether its second node cannot be asked by SSH."""
-    clock: Clock = field(default_factory=Clock)
-    guests: Guests = field(default_factory=lambda: Guests([Guest("vm:101", "gold", None, ())]))
-
+    clock: ManualClock = field(default_factory=ManualClock)
     processes: dict[str, int] = field(default_factory=dict)
     """What its second node says that runs there."""
 
-    @property
-    def nodes(self) -> Nodes:
-        return Nodes([cast("Node", Host("n2", self))])
+    def site(self) -> Site:
+        cluster = dict(
+            guests=lambda: self._read(self.guests_told),
+            wanted=lambda: self._read(self.wanted),
+            recent_tasks=lambda: self._read(self.tasks),
+            guest_status=lambda sid: self._read(self.really.get(sid, "running"), self.mute),
+        )
+        ceph = dict(status=lambda: self._read(CephStatus("HEALTH_WARN", (), ("n1",), 3, 6, 6, 6, self.pgs)))
+        node = fake_node("n2", processes=self._processes, command="")  # its journal has no power-off
+        return fake_site(clock=self.clock, nodes=[node], cluster=cluster, ceph=ceph, has_ceph=self.has_ceph)
 
-    @property
-    def cluster(self) -> Any:
-        return self._speaking()
-
-    @property
-    def ceph(self) -> Any:
-        return self._speaking()
-
-    def _speaking(self) -> Talk:
+    def _read(self, answer: object, mute: bool = False) -> object:
         self.reads += 1
-        if self.silent:
+        if self.silent or mute:
             raise Unreachable("nobody answered")
-        return Talk(self)
+        return answer
 
-
-@dataclass
-class Host:
-    """One of its nodes, by SSH."""
-
-    name: str
-    of: Field
-
-    def processes(self, deadline: Deadline) -> Processes:
-        if self.of.unread:
+    def _processes(self) -> Processes:
+        if self.unread:
             raise Unreachable("no SSH")
-        return Processes(self.of.processes, "a boot", NOW, NOW)
-
-    def command(self, deadline: Deadline, *words: str) -> str:
-        """Its journal tells of no power-off."""
-        return ""
-
-
-@dataclass
-class Talk:
-    """Its API."""
-
-    of: Field
-
-    def guests(self, deadline: Deadline) -> dict[str, GuestRow]:
-        return self.of.guests_told
-
-    def wanted(self, deadline: Deadline) -> dict[str, str]:
-        return self.of.wanted
-
-    proxmox = True
-
-    def recent_tasks(self, since: float, deadline: Deadline) -> tuple[RecentTask, ...]:
-        return self.of.tasks
-
-    def guest_status(self, sid: str, node: str, deadline: Deadline) -> str:
-        if self.of.mute:
-            raise Unreachable("no answer")
-        return self.of.really.get(sid, "running")
-
-    def status(self, deadline: Deadline) -> CephStatus:
-        return CephStatus("HEALTH_WARN", (), ("n1",), 3, 6, 6, 6, self.of.pgs)
+        return Processes(self.processes, "a boot", NOW, NOW)
 
 
 def view(*online: str, quorate: bool = True, services: dict[str, str] | None = None) -> View:
-    asked = Exchange(NOW, NOW, "n2")
-    told = {sid: Service(state, "n2", True) for sid, state in (services or {}).items()}
-    manager = Manager("n2", 0, {}, told, {}, quorate, asked)
-    return View(Membership("c", quorate, {name: name in online for name in sorted(ALL)}, asked), manager, "")
+    members = membership(*sorted(ALL & {*online}), offline=sorted(ALL - {*online}), quorate=quorate)
+    return View(members, manager(services, on=["n2"], nodes={}, lrms={}, quorate=quorate), "")
 
 
 def sentinel(
     reach: Reach, why: str | None = None, site: Field | None = None, at_most: float = 3600, **services: str
 ) -> Sentinel:
-    watching = Sentinel(cast("Site", site or Field()), lambda: why)
+    watching = Sentinel((site or Field()).site(), lambda: why)
     watching.learn(view(*ALL, services=services), RAN)
     watching.begin("fault-1", reach, at_most)
     return watching
@@ -294,7 +233,7 @@ def test_data_that_stays_away_stops() -> None:
     watching = sentinel(ONE, site=site)
     with finds("ceph-stopped-serving"):
         a_minute(watching, site)
-    assert 130 * SECOND < site.clock.mono < 160 * SECOND
+    assert 130 * SECOND < site.clock.now().mono < 160 * SECOND
     peering = Field(has_ceph=True, pgs={"peering": 8})
     watching = sentinel(ONE, site=peering)
     a_minute(watching, peering, seconds=15)
@@ -414,8 +353,8 @@ def test_guests_that_the_inner_fault_felled_are_excused_until_they_run() -> None
 def test_its_own_questions_are_few() -> None:
     """With the two of every look the API is read at most twice a second, and each of its own is followed by a pause."""
     site = Field(has_ceph=True)
-    watching, looks, began = sentinel(ONE, site=site), 0, site.clock.mono
-    while site.clock.mono < began + 300 * SECOND:
+    watching, looks, began = sentinel(ONE, site=site), 0, site.clock.now().mono
+    while site.clock.now().mono < began + 300 * SECOND:
         watching(view("n2", "n3"))
         looks += 1
         site.clock.sleep(1)

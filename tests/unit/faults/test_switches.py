@@ -8,11 +8,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from fake_site import ManualClock, fake_node, fake_site, printed, state
+from fake_site import ManualClock, fake, fake_node, fake_site, printed, state
 
-from pytest_pveha.clock import SECOND, Deadline
+from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import PreflightRefused, Unreachable
 from pytest_pveha.faults.switches import SwitchPulled
+from pytest_pveha.handles.bmc import Bmc
 from pytest_pveha.handles.layout import Layout
 from pytest_pveha.handles.node import Node, SshAddresses
 from pytest_pveha.handles.rack_operator import RackOperator
@@ -112,13 +113,8 @@ def test_our_own_way_does_not_go_over_it(scene: Scene, at: str, told: str) -> No
 
 
 def test_a_bmc_that_is_silent_already_refuses(scene: Scene) -> None:
-    """What is to be silent with the switch, and is before, could not be seen to be back."""
-
-    class Silent:
-        def fresh_power_state(self, deadline: Deadline) -> Any:
-            raise Unreachable("no answer")
-
-    scene.site.nodes["n2"].bmc = Silent()
+    """A BMC that is silent before the fault can't show that the switch is back."""
+    scene.site.nodes["n2"].bmc = fake(Bmc, fresh_power_state=Unreachable("no answer"))
     PULLED.preflight(scene.observer)
     with pytest.raises(PreflightRefused, match="the BMC of n2, behind switch sw-ring, is silent already"):
         replace(PULLED, bmcs=("n2",)).preflight(scene.observer)

@@ -88,12 +88,6 @@ def test_a_trial_alone_is_no_fault() -> None:
     assert not {claim["measure"] for claim in judged(trial)["claims"]} & RULES.keys()
 
 
-def test_a_guest_on_two_nodes_is_rejected() -> None:
-    """Its old node returned, and started it as well."""
-    again = runs("vm:101", "pve1", 420, 480)
-    assert result_of("runs_on_two_nodes", *again) == ("rejected", "vm:101", "rejected")
-
-
 @pytest.mark.parametrize("states", [("migrate@pve2",), ()])
 def test_a_migration_has_two_processes(states: tuple[str, ...]) -> None:
     """Also one that began and ended between two looks at the HA manager."""

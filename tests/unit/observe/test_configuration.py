@@ -6,17 +6,15 @@ import json
 import re
 from copy import deepcopy
 from dataclasses import replace
-from typing import Any, cast
+from typing import Any
 
 import pytest
-from fake_site import fake, fake_observer
+from fake_site import SOON, fake, fake_node, fake_observer, printed
 
-from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import ProtocolError, Unreachable
 from pytest_pveha.handles import configuration as files
 from pytest_pveha.handles.cluster import RecentTask
 from pytest_pveha.handles.configuration import MOUNTED, OTHER, RUNS, SAME, digests
-from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell_reading import Answers, Reading
 from pytest_pveha.observe import audits
 from pytest_pveha.observe.audits import as_found
@@ -27,7 +25,6 @@ from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.terms.changes import Change
 from pytest_pveha.terms.requests import ChangeRequest
 from pytest_pveha.terms.tasks import What
-from pytest_pveha.wire.ssh import CommandResult
 
 GUEST = """/etc/pve/nodes/{node}/qemu-server/101.conf:#notes
 /etc/pve/nodes/{node}/qemu-server/101.conf:memory: {memory}
@@ -235,22 +232,13 @@ JOURNAL = """-- Boot e90689d1dd0a427aa7ed62eb8394103f --
 def test_what_was_typed_is_in_the_journal_and_the_clusters_log(log: str, more: list[ChangeRequest]) -> None:
     """`qm set` leaves neither a task nor an API request. The cluster's log still has it if its node has died."""
 
-    class Shell:
-        """Has no access log."""
-
-        name = "n1"
-
-        def ask_all(self, deadline: object, *readings: Reading[Any]) -> Answers:
-            said = {"journalctl": JOURNAL, ".clusterlog": log}
-            now = LiveClock().now()
-            texts = {
-                reading: next((text for word, text in said.items() if word in reading.line(1)), "")
-                for reading in readings
-            }
-            return Answers("n1", {one: CommandResult(0, text.encode(), b"", now, now) for one, text in texts.items()})
+    def ask_all(*readings: Reading[Any]) -> Answers:
+        said = {"journalctl": JOURNAL, ".clusterlog": log}  # and no access log
+        texts = {one: next((text for word, text in said.items() if word in one.line(1)), "") for one in readings}
+        return Answers("n1", {one: printed(text) for one, text in texts.items()})
 
     typed = ChangeRequest("root@pam", 10.5, "/nodes/localhost/qemu/101/config", frozenset({"memory", "net1", "cpu"}))
-    assert files.writes(cast("Node", Shell()), 5.0, LiveClock().deadline(1)) == [typed, *more]
+    assert files.writes(fake_node(ask_all=ask_all), 5.0, SOON) == [typed, *more]
 
 
 def test_a_request_explains_only_the_settings_that_its_log_line_names() -> None:
@@ -316,7 +304,7 @@ def audited(edits: dict[str, Any], monkeypatch: pytest.MonkeyPatch, *, logs: boo
         if edits.get(part, {}) is not None
     }
 
-    def writes(node, since, deadline):
+    def writes(*_):
         if not logs:
             raise Unreachable("n1 is silent")
         return []

@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Any, cast
+from typing import Any
 from uuid import UUID
 
 import pytest
+from fake_site import fake_node, fake_observer
 
-from pytest_pveha.clock import Deadline, LiveClock
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.node import BmcIdentity, Node
 from pytest_pveha.observe import identity
+from pytest_pveha.observe.answer import Answer
 from pytest_pveha.observe.identity import own_bmc, own_marks
-from pytest_pveha.observe.observer import Observer
 
 GUID = "00112233-4455-6677-8899-aabbccddeeff"
 MIXED = "33221100-5544-7766-8899-aabbccddeeff"
@@ -24,57 +24,30 @@ SENT = bytes(range(0x10, 0x20))
 BLANK = "00000000-0000-0000-0000-000000000000"
 
 
-class Board:
-    """A node as far as its identity goes: what its BMC says, and what its system reads."""
+def board(bmc: dict[str, str], declared: BmcIdentity, name: str = "pve1", **read: str) -> Node:
+    """Return a node whose BMC has that identity, and whose own system reads these values."""
 
-    def __init__(self, bmc: dict[str, str], declared: BmcIdentity, name: str = "pve1", **read: str) -> None:
-        self.name = name
-        self.bmc_address: tuple[str, int] | None = None
-        self.bmc_system = ""
-        self.addresses: tuple[tuple[str, int], ...] = ()
-        """Only boards that have left the cluster have any."""
-        self.bmc = self
-        self.bmc_identity = declared
-        self._told = bmc
-        self._read = read
-
-    def identity(self, deadline: Deadline) -> dict[str, str]:
-        return self._told
-
-    def command(self, deadline: Deadline, *words: str) -> str:
+    def command(*words: str) -> str:
         if words[1] == "lan" and len(words) > 3 and words[3] != "1":
-            return f"MAC Address             : {self._channel(words[3])}\n"
+            if f"lan{words[3]}" not in read:
+                raise ProtocolError(f"Channel {words[3]} is not a LAN channel!")
+            return f"MAC Address             : {read[f'lan{words[3]}']}\n"
         key = {"lan": "mac", "mc": "guid"}.get(words[1], words[1].rpartition("_")[2])
-        if key not in self._read:
+        if key not in read:
             raise ProtocolError(f"{words[0]}: command not found")
-        value = self._read[key]
-        return {"mac": f"MAC Address             : {value}\n", "guid": f"System GUID  : {value}\n"}.get(
-            key, value + "\n"
-        )
+        return {"mac": "MAC Address             : ", "guid": "System GUID  : "}.get(key, "") + f"{read[key]}\n"
 
-    def _channel(self, number: str) -> str:
-        """The address of that LAN channel."""
-        if f"lan{number}" not in self._read:
-            raise ProtocolError(f"Channel {number} is not a LAN channel!")
-        return self._read[f"lan{number}"]
+    return fake_node(name, bmc=dict(identity=bmc), bmc_identity=declared, command=command)
 
 
-class _Site:
-    clock = LiveClock()
-
-    def __init__(self, nodes: tuple[Board, ...]) -> None:
-        self.nodes = nodes
-
-
-class _Eyes:
-    def __init__(self, *nodes: Board) -> None:
-        self.site = _Site(nodes)
-        self.last = {f"membership/{node.name}": "offline" for node in nodes if node.addresses}.get
+def of_first(*nodes: Node) -> Answer:
+    """Ask whether the first node has its own BMC. Nodes with addresses have left the cluster."""
+    seen = {f"membership/{node.name}": "offline" for node in nodes if node.addresses}
+    return own_bmc(fake_observer(nodes=nodes, seen=seen), nodes[0])
 
 
-def asked(bmc: dict[str, str], declared: BmcIdentity | None = None, *others: Board, **read: str) -> Any:
-    board = Board(bmc, declared or BmcIdentity(), **read)
-    return own_bmc(cast("Observer", _Eyes(board, *others)), cast("Node", board))
+def asked(bmc: dict[str, str], declared: BmcIdentity | None = None, *others: Node, **read: str) -> Any:
+    return of_first(board(bmc, declared or BmcIdentity(), **read), *others)
 
 
 @pytest.mark.parametrize(
@@ -202,9 +175,9 @@ def test_we_know_ourselves_by_cards_and_board(tmp_path: Path) -> None:
 def test_an_identity_that_two_nodes_have_is_neithers() -> None:
     """Boards with one GUID cannot be told apart by it, whether their systems read it or the inventory declares it."""
     for twin in (
-        Board({}, BmcIdentity(), "pve2", guid=GUID),
-        Board({}, BmcIdentity(), "pve2", uuid=MIXED, guid=REVERSED),
-        Board({}, BmcIdentity(guid=GUID), "pve2"),
+        board({}, BmcIdentity(), "pve2", guid=GUID),
+        board({}, BmcIdentity(), "pve2", uuid=MIXED, guid=REVERSED),
+        board({}, BmcIdentity(guid=GUID), "pve2"),
     ):
         answer = asked({"guid": GUID}, BmcIdentity(), twin, guid=GUID)
         assert answer.verdict == "cant_tell"
@@ -214,36 +187,36 @@ def test_an_identity_that_two_nodes_have_is_neithers() -> None:
 
 def test_a_mac_of_its_own_outweighs_a_shared_guid() -> None:
     """Vendors ship boards with one GUID; a MAC address is one board's."""
-    twin = Board({}, BmcIdentity(), "pve2", guid=GUID, mac="02:00:00:00:00:02")
+    twin = board({}, BmcIdentity(), "pve2", guid=GUID, mac="02:00:00:00:00:02")
     told = {"guid": GUID, "mac": "02:00:00:00:00:01"}
     assert asked(told, BmcIdentity(), twin, guid=GUID, mac="02:00:00:00:00:01").verdict == "yes"
 
 
 def test_one_bmc_by_two_names_is_refused() -> None:
     """Two names that lead to one address are one BMC, even where somebody confirmed both by hand."""
-    one, other = (Board({}, BmcIdentity(confirmed_by="J. Doe"), name) for name in ("pve1", "pve2"))
+    one, other = (board({}, BmcIdentity(confirmed_by="J. Doe"), name) for name in ("pve1", "pve2"))
     one.bmc_address, other.bmc_address = ("127.0.0.1", 6230), ("localhost", 6230)
-    answer = own_bmc(cast("Observer", _Eyes(one, other)), cast("Node", one))
+    answer = of_first(one, other)
     assert answer.verdict == "no"
     assert "one and the same BMC" in answer.saw
     other.bmc_address = ("localhost", 6231)
-    assert own_bmc(cast("Observer", _Eyes(one, other)), cast("Node", one)).verdict == "yes"
+    assert of_first(one, other).verdict == "yes"
 
 
 def test_one_bmc_may_have_several_machines() -> None:
     """A chassis controller serves several systems, told apart by their ids; the same id twice is one machine."""
-    one, other = (Board({}, BmcIdentity(confirmed_by="J. Doe"), name) for name in ("pve1", "pve2"))
+    one, other = (board({}, BmcIdentity(confirmed_by="J. Doe"), name) for name in ("pve1", "pve2"))
     one.bmc_address = other.bmc_address = ("127.0.0.1", 443)
     one.bmc_system, other.bmc_system = "1", "2"
-    assert own_bmc(cast("Observer", _Eyes(one, other)), cast("Node", one)).verdict == "yes"
+    assert of_first(one, other).verdict == "yes"
     other.bmc_system = "1"
-    assert own_bmc(cast("Observer", _Eyes(one, other)), cast("Node", one)).verdict == "no"
+    assert of_first(one, other).verdict == "no"
 
 
 @pytest.mark.parametrize(("answers", "verdict"), [(True, "cant_tell"), (False, "yes")])
 def test_a_dead_node_is_not_asked_for_its_board(answers: bool, verdict: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Nobody watches the site during that wait. A node that is only cut off from corosync is still asked."""
     monkeypatch.setattr(identity, "answering", lambda clock, places: list(places) * answers)
-    twin = Board({}, BmcIdentity(), "pve2", guid=GUID)
+    twin = board({}, BmcIdentity(), "pve2", guid=GUID)
     twin.addresses = (("192.0.2.2", 22),)
     assert asked({"guid": GUID}, BmcIdentity(), twin, guid=GUID).verdict == verdict
