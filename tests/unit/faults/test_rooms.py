@@ -40,12 +40,11 @@ def test_a_cut_that_the_device_decides_hits_either_room() -> None:
 
 def test_a_blind_room_is_cut_from_every_arbiter_and_the_others_are_not() -> None:
     """From qnetd, and from Ceph's mons outside: else Ceph may go on in the room that corosync gives up."""
-    nodes = {"n1": fake("nft"), "n2": fake("nft")}
-    nodes["n2"].name = "n2"
-    observer = fake_observer(nodes=nodes.values())
+    nodes = [fake("nft", name=name) for name in ("n1", "n2")]
+    observer = fake_observer(nodes=nodes)
     addresses = (("n1", ("10.0.0.1",)), ("n2", ("10.0.0.2",)))
     RoomCut("pveha-0", ("n1",), ("n2",), addresses, "10.0.9.9", 5403, ("10.0.9.8",)).inject(observer)
-    ((blind,), (seeing,)) = (node.inputs for node in nodes.values())
+    ((blind,), (seeing,)) = (node.inputs for node in nodes)
     for arbiter, port in (("10.0.9.9", 5403), ("10.0.9.8", 3300), ("10.0.9.8", 6789)):
         assert f"ip daddr {{ {arbiter} }} tcp dport {port} counter drop" in blind
         assert f"ip saddr {{ {arbiter} }} tcp sport {port} counter drop" in blind

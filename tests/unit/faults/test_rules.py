@@ -2,45 +2,37 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
-from typing import Any, cast
+from typing import Any
 
 import pytest
+from fake_site import fake_node
 
 from pytest_pveha.clock import Deadline, LiveClock
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.faults import rules
-from pytest_pveha.handles.node import Node
 
 TAG = "pveha-0a1b2c3d-partition-1"
 TRAFFIC = rules.Traffic(("10.0.0.2", "fd00::2"), (5405, 5412))
 
 
-@dataclass
-class FakeNode:
-    """A node that has some tools and remembers what was typed."""
+def fake(*tools: str, name: str = "n1", **answers: str) -> Any:
+    """Return a node that has these tools. Its ``typed`` and ``inputs`` list the commands that it ran."""
 
-    tools: frozenset[str]
-    answers: dict[str, str] = field(default_factory=dict)
-    typed: list[tuple[str, ...]] = field(default_factory=list)
-    inputs: list[str] = field(default_factory=list)
-    name: str = "n1"
-
-    def command(self, deadline: Deadline, *words: str) -> str:
+    def command(*words: str) -> str:
         if words[:2] == ("sh", "-c"):
-            if words[2].split()[-1] in self.tools:
+            if words[2].split()[-1] in tools:
                 return f"/usr/sbin/{words[2].split()[-1]}\n"
             raise ProtocolError("not found")
-        return self.answers.get(words[0], "")
+        return answers.get(words[0], "")
 
-    def act(self, deadline: Deadline, *words: str, input: str | None = None) -> str:
-        self.typed.append(words)
-        self.inputs += [input] if input else []
+    def act(*words: str, input: str | None) -> str:
+        node.typed.append(words)
+        node.inputs += [input] if input else []
         return ""
 
-
-def fake(*tools: str, **answers: str) -> Any:
-    return cast("Node", FakeNode(frozenset(tools), answers))
+    node: Any = fake_node(name, command=command, act=act)
+    node.typed, node.inputs = [], []
+    return node
 
 
 def deadline() -> Deadline:

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from typing import cast
-
 import pytest
+from fake_site import SOON, fake, fake_node, methods, printed
 
-from pytest_pveha.clock import Deadline, LiveClock
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles import leftovers
-from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.bmc import Bmc
 from pytest_pveha.handles.shell_reading import Answers, Reading
 from pytest_pveha.wire.ssh import CommandResult
 
@@ -28,34 +26,30 @@ BOOT = "Boot parameter version: 1\nBoot parameter 5 is valid/unlocked\nBoot para
 class Shell:
     """A node that answers what it was given, and remembers what it was told to do."""
 
-    name = "pve1"
-    bmc: Controller | None = None
-
     def __init__(self, **answers: str) -> None:
         self._answers = answers
         self.did: list[str] = []
+        self.node = fake_node("pve1", **methods(self, "act", "ask_all"))
 
-    def act(self, deadline: Deadline, *words: str) -> str:
+    def act(self, *words: str) -> str:
         self.did.append(" ".join(words))
         return ""
 
-    def ask_all(self, deadline: Deadline, *readings: Reading[str]) -> Answers:
-        return Answers(self.name, {each: self._result(each.line(5).split()[0]) for each in readings})
+    def ask_all(self, *readings: Reading[str]) -> Answers:
+        return Answers("pve1", {each: self._result(each.line(5).split()[0]) for each in readings})
 
     def _result(self, command: str) -> CommandResult:
-        now, said = LiveClock().now(), self._answers.get(command)
-        if said is None:
-            return CommandResult(1, b"", f"{command}: command not found".encode(), now, now)
-        return CommandResult(0, said.encode(), b"", now, now)
+        said = self._answers.get(command)
+        return printed(status=1, stderr=f"{command}: command not found") if said is None else printed(said)
 
 
 def read(shell: Shell) -> leftovers.RulesAndUnits:
-    return leftovers.read(cast("Node", shell), LiveClock().deadline(5))
+    return leftovers.read(shell.node, SOON)
 
 
 def remove(shell: Shell, *items: str) -> list[str]:
     for item in leftovers.in_order(frozenset(items)):
-        leftovers.remove(cast("Node", shell), item, LiveClock().deadline(5))
+        leftovers.remove(shell.node, item, SOON)
     return shell.did
 
 
@@ -81,21 +75,14 @@ def test_what_cannot_be_read_is_not_nothing() -> None:
     assert found.policies is None
 
 
-class Controller:
-    """A BMC that says something of its next boot, or fails."""
-
-    def __init__(self, says: str | None, *, fails: bool = False) -> None:
-        self._says, self._fails = says, fails
-
-    def boot_override(self, deadline: Deadline) -> str | None:
-        if self._fails:
-            raise ProtocolError("a BMC of other ways")
-        return self._says
+def controller(says: str | None, *, fails: bool = False) -> Bmc:
+    """Return a BMC that says this about its next boot, or fails."""
+    return fake(Bmc, boot_override=ProtocolError("a BMC of other ways") if fails else says)
 
 
-def boots(shell: Shell, controller: Controller | None = None) -> str | None:
-    shell.bmc = controller
-    return leftovers.boot_override(cast("Node", shell), LiveClock().deadline(5))
+def boots(shell: Shell, bmc: Bmc | None = None) -> str | None:
+    shell.node.bmc = bmc
+    return leftovers.boot_override(shell.node, SOON)
 
 
 def test_the_boot_override_is_the_bmcs_word() -> None:
@@ -105,9 +92,9 @@ def test_the_boot_override_is_the_bmcs_word() -> None:
     assert boots(Shell(ipmitool="Unable to get it")) is None
     assert boots(Shell()) is None
     asked = Shell(ipmitool=BOOT.format("8004000000"))
-    assert boots(asked, Controller("none")) == "none"
-    assert boots(asked, Controller(None)) is None
-    assert boots(asked, Controller("none", fails=True)) is None
+    assert boots(asked, controller("none")) == "none"
+    assert boots(asked, controller(None)) is None
+    assert boots(asked, controller("none", fails=True)) is None
 
 
 def test_rules_go_before_the_chains_they_jump_to() -> None:

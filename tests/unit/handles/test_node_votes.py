@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import Any, cast
+from typing import Any
 
 import pytest
+from fake_site import fake_node, printed
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.node import Node, Votes
-from pytest_pveha.wire.ssh import CommandResult, Ssh
 
 # as recorded on a PVE 9.1.9 control plane, abridged
 STATUS = """Quorum information
@@ -29,21 +28,8 @@ Flags:            {flags}
 """
 
 
-@dataclass
-class Shell:
-    """Answers every command with the same."""
-
-    status: int
-    out: str
-    err: str = ""
-
-    def run(self, line: str, *, deadline: Any, **_: object) -> CommandResult:
-        now = LiveClock().now()
-        return CommandResult(self.status, self.out.encode(), self.err.encode(), now, now)
-
-
 def node(status: int, out: str, err: str = "") -> Node:
-    return Node("n1", cast("Ssh", Shell(status, out, err)), None, LiveClock(), ())
+    return fake_node(ssh=printed(out, status, err))
 
 
 def soon() -> Any:

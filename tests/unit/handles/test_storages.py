@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any, cast
 
 import pytest
+from fake_site import fake_node
 from known_site import KnownSite
 
 from pytest_pveha.clock import LiveClock
@@ -122,16 +123,6 @@ shared:102/vm-102-disk-0.raw raw     images    1073741824 102
 IMAGE = "shared:iso/Windows Server 2022.iso"
 
 
-class Node:
-    """Answers every command with one text."""
-
-    def __init__(self, said: str) -> None:
-        self._said = said
-
-    def command(self, deadline: Any, *words: str) -> str:
-        return self._said
-
-
 @pytest.mark.parametrize(
     ("said", "found"),
     [
@@ -145,7 +136,7 @@ def test_what_a_node_finds_on_a_storage(said: str, found: set[str]) -> None:
     """The volumes' names; of a directory that is another one there, none."""
     storage = storages.Defined("shared", "dir", True, frozenset({"images"}))
     assert storage.shared_by_word
-    assert storages.volumes(cast("Any", Node(said)), storage.name, LiveClock().deadline(5)) == found
+    assert storages.volumes(cast("Any", fake_node(command=said)), storage.name, LiveClock().deadline(5)) == found
 
 
 def test_a_storage_that_a_node_is_not_given_is_listed_and_not_active() -> None:

@@ -2,35 +2,22 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import Any, cast
-
 import pytest
+from fake_site import SOON, fake_node, printed
 
-from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles import system
-from pytest_pveha.handles.node import Node
-from pytest_pveha.wire.ssh import CommandResult, Ssh
-
-
-@dataclass
-class Shell:
-    """Answers every command with the same."""
-
-    status: int
-    out: str
-
-    def run(self, line: str, *, deadline: Any) -> CommandResult:
-        assert line == "systemctl is-system-running"
-        now = LiveClock().now()
-        return CommandResult(self.status, self.out.encode(), b"", now, now)
+from pytest_pveha.wire.ssh import CommandResult
 
 
 def told(status: int, out: str) -> str:
     """What a node that prints this is said to be."""
-    node = Node("n1", cast("Ssh", Shell(status, out)), None, LiveClock(), ())
-    return system.state(node, LiveClock().deadline(5))
+
+    def run(command: str) -> CommandResult:
+        assert command == "systemctl is-system-running"
+        return printed(out, status)
+
+    return system.state(fake_node(ssh=run), SOON)
 
 
 @pytest.mark.parametrize(("status", "word"), [(0, "running"), (1, "degraded"), (1, "stopping"), (1, "starting")])
