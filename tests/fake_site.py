@@ -51,7 +51,7 @@ EPOCH = 1_766_329_200
 
 def state(handle: T, /, **answers: Any) -> T:
     """Make the handle give these answers from now on, and return it. Its other methods stay as they are."""
-    real = getattr(handle, "_real", type(handle))
+    real: Any = getattr(handle, "_real", type(handle))
     members: dict[str, Any] = {"_real": real, "__slots__": ()}
     for name, answer in answers.items():
         member = inspect.getattr_static(real, name, None)
@@ -145,7 +145,7 @@ def _fits(value: Any, hint: Any) -> bool:
         return False
     if isinstance(value, Mapping) and len(args) == 2:
         return all(_fits(one, args[1]) for one in value.values())
-    if origin is tuple and args and args[-1] is not ...:
+    if isinstance(value, tuple) and origin is tuple and args and args[-1] is not ...:
         return len(value) == len(args) and all(map(_fits, value, args))
     return not (args and isinstance(value, Collection)) or all(_fits(one, args[0]) for one in value)
 

@@ -11,6 +11,7 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
@@ -251,7 +252,7 @@ def test_what_an_agent_leaves_open_hides_no_broken_path(
     assert without_dead_man(observer, site.nodes) == []
 
     pair = Nodes([site.nodes["pve1"], site.nodes["pve2"]])
-    monkeypatch.setattr(site, "nodes", pair)
+    monkeypatch.setattr(observer, "site", replace(site, nodes=pair))
     assert [finding.fields["nodes"] for finding in without_dead_man(observer, pair)] == [["pve1"]]
     (tmp_path / "pve2" / "power").write_text("broken")
     assert survey(observer, 30) == Unprovable()
