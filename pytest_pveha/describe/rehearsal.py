@@ -16,6 +16,7 @@ _KEPT = (
     "quorum_device",
     "replication",
     "organisation",
+    "levels",
     "waivers",
 )
 """Blocks that are copied unchanged."""
@@ -33,6 +34,8 @@ def rehearsal(written: Mapping[str, Any], simulator: Mapping[str, Any] | None) -
     """
     nodes = written["nodes"]
     block: dict[str, Any] = dict(simulator) if simulator else {"links": _links(written)}
+    if without := [name for name, node in nodes.items() if "bmc" not in node]:
+        block["bmcs"] = [{"node": name, "state": "absent"} for name in without]
     if any("pdu" in node for node in nodes.values()):
         block["pdus"] = True
     if any("operator" in place for place in (*nodes.values(), *written.get("switches", {}).values())):
@@ -40,7 +43,7 @@ def rehearsal(written: Mapping[str, Any], simulator: Mapping[str, Any] | None) -
     site = {**written["site"], "name": f"{written['site']['name'][: _LONGEST - len(_SUFFIX)]}{_SUFFIX}"}
     copy: dict[str, Any] = {
         "site": site,
-        "cluster": {"name": written["cluster"]["name"]},
+        "cluster": {key: value for key, value in written["cluster"].items() if key in ("name", "restarts_after_panic")},
         "nodes": {name: _node(node) for name, node in nodes.items()},
         "switches": {name: _operated(switch) for name, switch in written.get("switches", {}).items()},
         "networks": {name: _network(name, network) for name, network in written.get("networks", {}).items()},

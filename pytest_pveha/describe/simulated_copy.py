@@ -11,7 +11,7 @@ from typing import Any
 from pytest_pveha.describe.draft import Draft
 from pytest_pveha.describe.source import Source
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles import bonds, ring_cards
+from pytest_pveha.handles import bonds, ring_cards, watchdog
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ha_rules import avoids
 from pytest_pveha.handles.node import Node
@@ -40,7 +40,7 @@ _GIB, _MIB = 2**30, 2**20
 def simulated_copy(source: Source, draft: Draft) -> dict[str, Any]:
     """Return the block ``simulator`` of a copy of this site. What can't be read or played is left out."""
     block: dict[str, Any] = {}
-    for read in (_version, _links, _options, _memory):
+    for read in (_version, _links, _options, _memory, _watchdog):
         with suppress(SiteError):
             block |= read(source)
     storages = {name: _storage(storage) for name, storage in source.storages.items() if _played(storage)}
@@ -82,6 +82,12 @@ def _memory(source: Source) -> dict[str, Any]:
     """Return the memory of the smallest node."""
     memory = source.cluster.memory(source.deadline())
     return {"node_memory": f"{min(total for total, _ in memory.values()) // _GIB or 1} GiB"} if memory else {}
+
+
+def _watchdog(source: Source) -> dict[str, Any]:
+    """Return the watchdog of the first node that answers. The simulator's one hardware watchdog plays any."""
+    driver = source.any_node(lambda node: watchdog.identity(node, source.deadline()))
+    return {} if driver == watchdog.SOFTWARE else {"watchdog": "iTCO_wdt"}
 
 
 def _bonds(source: Source, draft: Draft) -> dict[str, Any]:
