@@ -23,9 +23,9 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         help="check an inventory, and whether its site is ready",
         description=(
             "Checks the inventory, then asks every API endpoint, node, BMC and the backup server once, read-only, "
-            "lists rights that the API token lacks, and runs the readiness checks. A simulated site that is not "
-            "running is started for the check and ended again. Exit code 0: ready; 1: not ready; 4: the inventory is "
-            "wrong; 6: can't tell."
+            "lists rights that the API token lacks, and runs those readiness checks that can refuse a test. A "
+            "simulated site that is not running is started for the check and ended again. Exit code 0: ready; 1: not "
+            "ready; 4: the inventory is wrong; 6: can't tell."
         ),
     )
     parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the site's inventory")
@@ -65,6 +65,7 @@ def run(options: argparse.Namespace) -> int:
             answers.append(asked)
             row("WARNING" if asked.warns else WORDS[asked.verdict], str(asked))
     say()
+    say(f"Only the checks that can refuse a test ran. All of them: pveha run {options.inventory} -m readiness")
     return _conclude(answers)
 
 
@@ -122,16 +123,17 @@ def consent(site: InventoryFile) -> str:
 
 
 def warnings(site: InventoryFile) -> Iterator[str]:
-    """Yield valid settings that will leave a test not proven with this version, or that apply to no test."""
+    """Yield valid settings that limit what a run proves, or that apply to no test."""
     from pytest_pveha.cli.named_tests import unknown_tests
+    from pytest_pveha.inventory.power import controls
 
     yield from unknown_tests(site)
+    if bare := [name for name, has in controls(site.model).items() if not any(has)]:
+        yield (
+            f"{', '.join(bare)}: no power control, so tests lose a node by isolation and cut no power; "
+            "add nodes.NAME.bmc, pdu or operator"
+        )
     for name, node in site.model.nodes.items():
-        supplied = site.simulated and not (node.pdu or node.operator)
-        if node.bmc is None and not supplied:
-            other = next((way for way in ("pdu", "operator") if getattr(node, way) is not None), None)
-            what = f"power by {other} only: what cuts it at the BMC" if other else "no BMC: power tests on it"
-            yield f"nodes.{name}: {what} will be not proven; add nodes.{name}.bmc"
         if node.operator is not None and site.model.simulator is not None and site.model.simulator.operator is None:
             yield (
                 f"nodes.{name}.operator: the simulator plays no operator, so no one will answer; add simulator.operator"

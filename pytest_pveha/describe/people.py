@@ -93,6 +93,8 @@ def _ask_rto(draft: Draft, person: Person) -> None:
     tiers = draft.get("objectives", "tiers")
     for tier, promise in tiers.items():
         guests = [guest.get("name", sid) for sid, guest in (draft.get("guests") or {}).items() if guest["tier"] == tier]
+        if draft.get("guests") and not guests:
+            continue
         shown = ", ".join(guests[:3]) + (", …" if len(guests) > 3 else "")
         who = shown if len(tiers) > 1 and guests else "an HA guest"
         while answer := person.ask(f"RTO: how long may {who} be down after a node fails?", promise["rto"]):

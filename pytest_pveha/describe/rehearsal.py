@@ -78,6 +78,8 @@ def _node(node: Mapping[str, Any]) -> dict[str, Any]:
     copy = {key: node[key] for key in ("room", "feed") if key in node}
     if node.get("bmc", {}).get("driver") == "redfish":
         copy["bmc"] = {"driver": "redfish"}
+    elif "bmc" in node and "operator" in node:  # a simulated node that names only its operator has no BMC
+        copy["bmc"] = {"driver": "ipmi"}
     return {**copy, **_operated(node)}
 
 

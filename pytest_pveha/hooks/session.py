@@ -144,10 +144,12 @@ class RunSession:
         if missing := preview.missing(tests, run.clock):
             self._progress.line("missing, and can't be added after the run:", yellow=True)
             for answer in missing:
-                self._progress.line(f"  NO  {answer}", yellow=True)
+                self._progress.line(f"  {'' if answer.warns else 'NO  '}{answer}", yellow=True)
         self._progress.line(f"site {inventory.name}: run {run.id}, evidence in {run.folder}")
-        self._progress.line(f"estimate: {self._estimate}")
         self._progress.expect([test.id for test in tests], self._estimate.seconds)
+        if not self._estimate.tests:
+            return
+        self._progress.line(f"estimate: {self._estimate}")
         if not self._prompt.listens and (notice := first_loss_notice(inventory, asked.history, tests)):
             self._progress.line(f"warning: {notice}", yellow=True)
         omitted = left_out(inventory, self._selected.scope, ("victim", "minority", "node"))

@@ -24,16 +24,17 @@ def ask_papers(inventory: InventoryFile, today: date, key: Key, *, unnamed: bool
 
     Args:
         today: the site's date.
-        unnamed: also answer "no" for a signing key and a runbook that the inventory doesn't name.
+        unnamed: also warn if there is no signing key.
     """
     signs = ask_signature(inventory, key)
     if signs is None and unnamed:
-        signs = no(NO_KEY)
+        yield PreflightAnswer("no", "The evidence won't be signed", NO_KEY, blocks=False, warns=True)
     if signs is not None:
         saw = signs.saw if signs.verdict == "yes" else f"not yet: {signs.saw}"
         yield PreflightAnswer(signs.verdict, "The evidence will be signed", saw, blocks=False)
-    if unnamed or inventory.model.organisation is not None:
-        runbook = _ask_runbook(inventory, today)
+    if (block := inventory.model.organisation) is not None:
+        path = inventory.file(block.runbook)
+        runbook = organisation.known(path, block.acknowledged_by, block.acknowledged_on, block.revalidate_every, today)
         yield PreflightAnswer(runbook.verdict, organisation.RUNBOOK, runbook.saw, blocks=False)
     backup = inventory.model.backup
     if backup is not None and backup.restore is not None:
@@ -44,14 +45,6 @@ def ask_papers(inventory: InventoryFile, today: date, key: Key, *, unnamed: bool
             else yes(f"within {promised:g} s")
         )
         yield PreflightAnswer(answer.verdict, "The inventory promises a time for restores", answer.saw, blocks=False)
-
-
-def _ask_runbook(inventory: InventoryFile, today: date) -> Answer:
-    block = inventory.model.organisation
-    if block is None:
-        return no("the inventory names none; set organisation.runbook")
-    path = inventory.file(block.runbook)
-    return organisation.known(path, block.acknowledged_by, block.acknowledged_on, block.revalidate_every, today)
 
 
 def ask_signature(inventory: InventoryFile, key: Key) -> Answer | None:

@@ -112,7 +112,7 @@ class Estimate:
 
     def __str__(self) -> str:
         if not self.tests:
-            return "nothing that takes time"
+            return ""
         sources = [f"{self.learned} as they took here before"] * bool(self.learned)
         rest = self.tests - self.learned - self.usual - self.silent
         sources += [f"{rest} as declared"] * bool(rest)
@@ -139,13 +139,14 @@ def estimate(tests: Iterable[SuiteTest], known: Mapping[str, float], scene: Plan
         known: test → seconds, from earlier runs.
         scene: where the guests are now, if known. Tests that will find nothing to do there take no time.
     """
-    total = Estimate()
-    for test in _taking_time(tests, scene):
+    breaking = [test for test in tests if _applies(test, scene)]
+    total = Estimate(sum(seconds_of(test, known) for test in _taking_time(breaking, scene)))
+    for test in breaking:
         declared = test.declared
         assert declared is not None
         before, usual = known.get(plain(test.event or test.id)), usual_time(declared)
         total = Estimate(
-            total.seconds + seconds_of(test, known),
+            total.seconds,
             total.tests + 1,
             total.learned + (before is not None),
             total.silent + (before is None and not declared.expected and not usual),
@@ -154,12 +155,15 @@ def estimate(tests: Iterable[SuiteTest], known: Mapping[str, float], scene: Plan
     return total
 
 
+def _applies(test: SuiteTest, scene: PlanScene | None) -> bool:
+    return test.declared is not None and (scene is None or _finds_its_scene(test, scene))
+
+
 def _taking_time(tests: Iterable[SuiteTest], scene: PlanScene | None) -> Iterator[SuiteTest]:
     """Yield the tests that will break something. Of those that judge the same event, that is the first one."""
     played: set[str] = set()
     for test in tests:
-        applies = test.declared is not None and (scene is None or _finds_its_scene(test, scene))
-        if applies and (test.event or test.id) not in played:
+        if _applies(test, scene) and (test.event or test.id) not in played:
             played.add(test.event or test.id)
             yield test
 
@@ -464,7 +468,7 @@ class Preview:
 def _decide(known: Knowledge, document: Document, tests: Sequence[SuiteTest]) -> dict[str, Decision]:
     """Decide about each destructive test that has something to do on the site as it is now."""
     targets = {row["id"]: [target["name"] for target in row["targets"]] for row in document["tests"]}
-    breaking = (test for test in tests if test.declared is not None and _finds_its_scene(test, known.scene))
+    breaking = (test for test in tests if _applies(test, known.scene))
     return known.foresee((test, targets[test.id]) for test in breaking)
 
 

@@ -28,6 +28,10 @@ class Trouble(Protocol):
     def blocks(self) -> bool:
         """Whether it refuses tests."""
 
+    @property
+    def warns(self) -> bool:
+        """Whether it leaves every result as it is."""
+
 
 class Decided(Protocol):
     """What is known about a test before it begins."""
@@ -98,9 +102,8 @@ def plan_lines(
     looking = len(document["tests"]) - len(destructive)
     if looking:
         lines.append(f"{looking} more only look{'s' if looking == 1 else ''}")
-    lines.append(
-        _total([test for test in destructive if test["id"] not in barred], sum(seconds.values()), document["scope"])
-    )
+    running = [test for test in destructive if test["id"] not in barred and _event(test) in seconds]
+    lines.append(_total(running, sum(seconds.values()), document["scope"]))
     lines += [f"estimate: {expected}"] if expected else []
     lines += notices
     lines.append(f"plan {digest}")
@@ -110,10 +113,11 @@ def plan_lines(
         lines += _findings("warning", [warning for warning in warnings if warning.code == code], details=details)
     lines += _known(decisions, details=details)
     for reason in sorted(trouble, key=lambda reason: not reason.blocks):
-        lines.append(f"{'would be REFUSED' if reason.blocks else 'would not be proven'}: {reason}")
+        word = _REFUSED if reason.blocks else "warning" if reason.warns else "would not be proven"
+        lines.append(f"{word}: {reason}")
     if refusals is not None:
         blocked = any(reason.blocks for reason in trouble)
-        lines.append(_conclusion(document, refusals, decisions, approval, blocked=blocked))
+        lines.append(_conclusion(document, refusals, decisions, approval, len(running), blocked=blocked))
     return lines
 
 
@@ -332,7 +336,9 @@ def _total(destructive: Sequence[Row], seconds: float, scope: str) -> str:
     return f"{_count(len(destructive))} would break something (scope {scope}), about {length(seconds)} in all{more}"
 
 
-def _conclusion(document: Row, refusals: Refusals, decisions: Decisions, approval: str | None, *, blocked: bool) -> str:
+def _conclusion(
+    document: Row, refusals: Refusals, decisions: Decisions, approval: str | None, running: int, *, blocked: bool
+) -> str:
     count = sum(test["destructive"] for test in document["tests"])
     if not count:
         return "NOTHING would be broken"
@@ -354,4 +360,6 @@ def _conclusion(document: Row, refusals: Refusals, decisions: Decisions, approva
     skipping = len(_outcomes(decisions).get(_UNPROVEN, ()))
     more = skipping + len(document.get("unprovable") or ())
     rest = f"; {more} more will not be proven" if more else ""
-    return f"GRANTED now: {count - skipping if more else f'all {count}'}{why}{rest}; nothing was touched"
+    apart = count - running - skipping
+    rest += f"; {apart} more {'does' if apart == 1 else 'do'} not apply" if apart else ""
+    return f"GRANTED now: {running if rest else f'all {running}'}{why}{rest}; nothing was touched"

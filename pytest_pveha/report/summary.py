@@ -277,9 +277,15 @@ def _causes(tests: Iterable[Mapping[str, Any]], verdict: str, names: Mapping[str
         others = sorted(subjects - {shown["subject"], ""})
         text = words.short(words.named(words.told(shown), names, with_ids=False), 240)
         text += words.named(f" (also {words.short(', '.join(others), 60)})", names, with_ids=False) if others else ""
-        scenarios = tuple(dict.fromkeys(words.scenario(test["id"]) for test, _ in group))
+        scenarios = tuple(dict.fromkeys(_name(test["id"]) for test, _ in group))
         causes.append(Cause(text, len(group), scenarios, shown["remedy"] or _LOOK_IT_UP))
     return sorted(causes, key=lambda cause: -cause.tests)
+
+
+def _name(test_id: str) -> str:
+    """Return the test's short name. Readiness checks share a few test functions, so the check names them."""
+    check = words.role(test_id) if "readiness/" in test_id.partition("::")[0] else ""
+    return f"readiness check {check}" if check else words.scenario(test_id)
 
 
 def _same(one: Mapping[str, Any], other: Mapping[str, Any]) -> bool:
@@ -341,7 +347,8 @@ def _gaps(verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]]) -> Ite
     missing = Counter((item["reason"], item["finding"]["remedy"]) for item in rest if _is_not_selected(item))
     for (reason, remedy), count in missing.items():
         yield Open(f"{_tests(count)} {reason}", remedy)
-    if verdict["scope"] == "covering":
+    measured_any = any(test["claims"] for test in tests)  # otherwise a wider scope would prove nothing more
+    if measured_any and verdict["scope"] == "covering":
         yield from _never_proven(verdict)
     looking = sum(left_out.ONLY_LOOKS.name in row["left_out"] for row in verdict.get("requirements") or ())
     if looking:
@@ -358,7 +365,7 @@ def _gaps(verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]]) -> Ite
             for item in unseen
         )
         yield Open(words.short(f"Not measured: {', '.join(kinds)}"), "See what was not tested, and why")
-    if verdict["scope"] != "covering":
+    if measured_any and verdict["scope"] != "covering":
         yield from _never_proven(verdict)
 
 

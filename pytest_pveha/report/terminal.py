@@ -30,10 +30,11 @@ def summary_lines(verdict: Mapping[str, Any], environment: Mapping[str, Any] | N
     lines = [f"{short.site}{_simulated(verdict)}: {', '.join(part for part in about if part)}"]
     if short.failed:
         lines += ["failed or not proven, and what to do:", *(f"  {item}" for item in short.failed)]
+    room = _WARNINGS + _OPEN - len(short.failed) - len(short.gaps)
     if short.warnings:
         lines.append("warnings (they don't change the verdict; `pveha explain CODE` says more):")
-        lines += [f"  [{one.code}] {Open(one.in_short, one.remedy)}" for one in short.warnings[:_WARNINGS]]
-    if more := short.warnings[_WARNINGS:]:
+        lines += [f"  [{one.code}] {Open(one.in_short, one.remedy)}" for one in short.warnings[:room]]
+    if more := short.warnings[room:]:
         lines.append(f"  and in the report: {words.short(', '.join(one.code for one in more))}")
     if short.gaps:
         lines += ["not covered by this run:", *(f"  {item}" for item in short.gaps)]

@@ -32,14 +32,17 @@ def test_redfish_without_its_package_is_a_warning(shell: Shell, monkeypatch: pyt
 
 
 def test_a_node_without_power_switch_is_a_warning(shell: Shell) -> None:
-    """A missing BMC is no error: its power tests are announced as not proven."""
+    """Any power control runs every test, so only a node without one gets a warning."""
     text = EXAMPLE.read_text(encoding="utf-8")
     before, _, after = text.partition("    bmc:\n      driver: redfish\n")
     path = shell.place / "site.yml"
     path.write_text(before + after[after.index("    # a hand on the cord") :], encoding="utf-8")
     done = shell.pveha("check", "--no-connect", path)
+    assert (done.code, done.starting("warning")) == (0, []), done.err
+    path.write_text(f"{SIMULATED.read_text(encoding='utf-8')}  bmcs: [{{node: pve2, state: absent}}]\n")
+    done = shell.pveha("check", "--no-connect", path)
     assert done.code == 0, done.err
-    assert "nodes.pve3: power by operator only" in done.out
+    assert [line.split()[1:5] for line in done.starting("warning")] == [["pve2:", "no", "power", "control,"]]
 
 
 def test_every_error_of_an_inventory_is_listed(shell: Shell) -> None:

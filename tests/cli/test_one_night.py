@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 from cli_kit import Done, Shell
+from new_user import add_consent
 from test_init import INSIDE, Somebody, typed, undescribed
 
 from pytest_pveha.record.journal import read
@@ -96,11 +97,7 @@ def describe_and_plan(site: Somebody) -> None:
     shell, path = site.shell, site.shell.place / "my-site.yml"
     done = typed(shell, ANSWERS, "init", f"https://{INSIDE}", *site.access, "--output", path.name)
     assert done.returncode == 0, done.stdout + done.stderr
-    asked = shell.pveha("plan", path, "--consent").out
-    consent = asked[asked.index("consent:\n") :].partition("\n\n")[0]
-    consent = consent.replace("  # who allows it", "Head of Operations").replace("  # the change ticket", "CHG-1")
-    consent = re.sub(r"not_before: \S+", "not_before: 2026-01-01T00:00:00Z", consent)
-    path.write_text(f"{path.read_text()}\n{consent}\n")
+    add_consent(shell, path)
     plan = shell.pveha("plan", path)
     assert plan.code == 0, plan.out + plan.err
 

@@ -87,8 +87,8 @@ def test_it_is_the_selection_of_the_run(project: Shell) -> None:
     assert [test["role"] for test in document["tests"]] == ["other-1", "other-2"]
     assert "left out, so the verdict will be partial: " in done.out
     assert "from the inventory alone: roles are not bound" in done.out
-    assert "would not be proven: The evidence will be signed: not yet: the inventory names no" in done.out
-    assert "would not be proven: The runbook exists and was acknowledged in time: the inventory names none" in done.out
+    assert "warning: The evidence won't be signed: the inventory names no" in done.out
+    assert "would not be proven" not in done.out
     _, document = planned(project, SIMULATED, f"{SUITES}::{ONE}", "--no-connect")
     assert [test["role"] for test in document["tests"]] == ["other-1"]
     done, document = planned(project, "-m", "readiness", "--no-connect", SIMULATED)

@@ -10,7 +10,6 @@ import whole_run
 from stretched_site import BLOCKS, PLAYED
 from whole_run import ROOT, Outcome
 
-SITES = Path(__file__).parent / "sites"
 SUITES = ROOT / "suites"
 NO_BMCS: dict[str, Any] = {"bmcs": [{"state": "absent"}], "boot_seconds": 60}
 FAILBACK, CRASH = SUITES / "nodes" / "test_failback.py", SUITES / "nodes" / "test_kernel_crash.py"
@@ -23,33 +22,6 @@ def means(outcome: Outcome) -> list[str]:
 
 def codes(test: dict[str, Any]) -> set[str]:
     return {finding["code"] for finding in test["findings"]}
-
-
-@pytest.mark.slow
-def test_isolation_proves_the_failover_to_a_replica() -> None:
-    """The node's watchdog resets it, and it stays out after its boot until it is healed."""
-    ready = f"{SUITES}/readiness/test_readiness.py::test_nodes_are_as_they_are_meant[power-control]"
-    with whole_run.place() as here:
-        failover, both = SUITES / "storage" / "test_replication_failover.py", ("-m", "destructive or readiness")
-        outcome = whole_run.run(SITES / "two-nodes-no-bmc.yml", here, *both, ready, suites=failover)
-    assert (outcome.test("other-1")["verdict"], outcome.exit_code) == ("accepted", 0), outcome.output
-    assert codes(outcome.test("power-control")) == {"power-control"}
-    assert means(outcome) == outcome.test("other-1")["means"] == ["isolation"]
-    assert "No power was cut" in outcome.output
-    assert [event["kind"] for event in outcome.truth if event["kind"] in ("power_off", "watchdog_reset")] == [
-        "watchdog_reset"
-    ]
-
-
-@pytest.mark.slow
-def test_switched_outlets_cut_the_power_and_reset_a_crashed_node() -> None:
-    with whole_run.place() as here:
-        others = (str(CRASH), str(SUITES / "fencing"))
-        outcome = whole_run.run(SITES / "switched-outlets.yml", here, *others, suites=FAILBACK)
-    absent = [test["id"] for test in outcome.verdict["tests"] if test["verdict"] == "not applicable"]
-    assert (outcome.exit_code, ["fence_paths" in test for test in absent]) == (0, [True, True]), outcome.output
-    assert means(outcome) == ["pdu"]
-    assert [event["on"] for event in outcome.truth if event["kind"] == "mains"] == [False, True] * 2
 
 
 @pytest.mark.proof

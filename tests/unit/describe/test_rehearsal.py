@@ -9,6 +9,7 @@ from pytest_pveha.describe.files import data_of
 from pytest_pveha.describe.rehearsal import rehearsal
 from pytest_pveha.describe.yaml_text import YamlText
 from pytest_pveha.inventory import load
+from pytest_pveha.inventory.power import controls
 
 EXAMPLE = Path(__file__).parents[3] / "inventories" / "example-prod.yml"
 
@@ -36,3 +37,13 @@ def test_a_long_name_stays_valid() -> None:
     written = by_id(data_of(EXAMPLE))
     written["site"]["name"] = "a" * 63
     assert len(rehearsal(written, None)["site"]["name"]) == 63
+
+
+def test_only_nodes_with_a_bmc_have_one_in_the_copy() -> None:
+    written = by_id(data_of(EXAMPLE))
+    written["nodes"]["pve1"].pop("bmc")
+    written["levels"] = {"softdog": {"level": "fail", "reason": "our standard"}}
+    text = YamlText(Draft(rehearsal(written, None))).inventory(["a copy"])
+    copy = load(Path("copy.yml"), text.encode()).model
+    assert {name: has.bmc for name, has in controls(copy).items()} == {"pve1": False, "pve2": True, "pve3": True}
+    assert list(copy.levels) == ["softdog"]
