@@ -8,7 +8,7 @@ from collections.abc import Collection
 from typing import Any
 
 from pytest_pveha.judge.measured import Measured
-from pytest_pveha.judge.measures.slowness import FEW, NEAR, QUICK, answer_ratio, median_of
+from pytest_pveha.judge.measures.slowness import ENOUGH, FEW, NEAR, QUICK, answer_ratio, median_of
 from pytest_pveha.record.journal import Write
 from pytest_pveha.record.kinds import Took
 
@@ -59,6 +59,11 @@ class AnswerTimes:
         with self._lock:
             self._took.clear()
             self._since = since
+
+    def scarce(self, guests: Collection[str]) -> bool:
+        """Return whether one of these guests responds, but hasn't done so often enough for the judge."""
+        with self._lock:
+            return any(0 < took.total() < ENOUGH for (sid, _), took in self._took.items() if sid in guests)
 
     def vary(self, guests: Collection[str]) -> bool:
         """Return whether more answers of one of these guests are needed to know its median."""

@@ -349,7 +349,7 @@ class Scenario:
 
     def before_claims(self) -> None:
         """End the time of which claims compare the guests' answers, once there are enough of them."""
-        self._watch.time_enough_answers()
+        self._watch.time_enough_answers(judged=True)
 
     def _write_audit(self, asked: Audit | Check, answer: Answer) -> None:
         AuditLine(asked.name, answer.verdict, answer.saw, answer.found(asked.code, asked.title)).write_to(

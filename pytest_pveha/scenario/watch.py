@@ -222,10 +222,13 @@ class Watch:
         """Write how long the answers took so far: what follows is measured by itself."""
         self._sampler.mark()
 
-    def time_enough_answers(self) -> bool:
+    def time_enough_answers(self, *, judged: bool = False) -> bool:
         """Mark, and go on probing while the times of a watched guest vary too much to be compared.
 
         Returns whether that took longer. It never does while a fault is in force, or if the test breaks nothing.
+
+        Args:
+            judged: claims will compare these answers, so go on while there are too few of them, too.
         """
         clock, longer = self._observer.site.clock, False
         until = clock.deadline(LONGER)
@@ -233,7 +236,7 @@ class Watch:
         while self._has_baseline and self._timed and not self._broken and not until.expired():
             if not clock.simulated:
                 clock.sleep(TOLD)
-            if not self._times.vary(self._timed):
+            if not self._times.vary(self._timed) and not (judged and self._times.scarce(self._timed)):
                 break
             longer = True
             with self.fast():

@@ -34,3 +34,8 @@ def test_only_varying_times_need_more_answers(milliseconds: list[int], more: boo
     assert timed(milliseconds).vary({"vm:101"}) is more
     assert not timed(milliseconds).vary({"vm:102"})
     assert not timed(milliseconds, since=9).vary({"vm:101"})
+
+
+@pytest.mark.parametrize(("answers", "more"), [(0, False), (13, True), (30, False)])
+def test_a_guest_that_responds_is_asked_until_the_judge_has_enough_answers(answers: int, more: bool) -> None:
+    assert timed([1] * answers).scarce({"vm:101"}) is more
