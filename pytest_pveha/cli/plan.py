@@ -29,8 +29,12 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser.add_argument("-m", metavar="MARKS", default="destructive", help="as pytest's -m; default: destructive")
     parser.add_argument("-k", metavar="NAMES", help="as pytest's -k")
     parser.add_argument("-v", "--verbose", action="store_true", help="describe each test, also those left out")
-    parser.add_argument("--scope", metavar="SCOPE", choices=SCOPES, help="as pytest's --pveha-scope")
-    parser.add_argument("--preset", metavar="PRESET", choices=("quick",), help="as pytest's --pveha-preset")
+    parser.add_argument(
+        "--scope", "--pveha-scope", metavar="SCOPE", choices=SCOPES, help="which targets are tested, as in a run"
+    )
+    parser.add_argument(
+        "--preset", "--pveha-preset", metavar="PRESET", choices=("quick",), help="only the classic tests, as in a run"
+    )
     parser.add_argument(
         "--json", metavar="FILE", help="write the plan to this file, for pveha approve and for programs"
     )
