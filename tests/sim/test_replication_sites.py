@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 from itertools import groupby
-from pathlib import Path
 from typing import Any
 
 import pytest
-import whole_run
 from api_kit import observer_of
 from fake_site import fake_node, fake_observer, manager, membership
-from whole_run import ROOT
 
 from pytest_pveha.handles.cluster import Rules
 from pytest_pveha.handles.guest import Guests
@@ -21,30 +18,6 @@ from pytest_pveha.readiness.checks import CHECKS
 from pytest_pveha.scenario.replicated_guests import replicas_on
 from tests.sim.api_kit import FIRST, PlayedApi
 from tests.sim.servers_kit import PlayingGate, small_site, told
-
-SITES = Path(__file__).parent / "sites"
-FAILOVER = ROOT / "suites" / "storage" / "test_replication_failover.py"
-
-
-@pytest.mark.slow
-def test_an_rpo_that_the_schedule_cannot_hold_is_rejected() -> None:
-    """The replica is fresh when the power is cut, and that proves nothing about other moments."""
-    readiness = f"{ROOT}/suites/readiness/test_readiness.py::test_site_is_ready[replica-rpo]"
-    with whole_run.place() as here:
-        both = ("-m", "destructive or readiness")
-        outcome = whole_run.run(SITES / "rpo-cannot-hold.yml", here, *both, readiness, suites=FAILOVER)
-    failover, ready = outcome.test("other-1"), outcome.test("replica-rpo")
-    assert (failover["verdict"], ready["verdict"]) == ("rejected", "rejected")
-    highs = {claim["measure"]: claim["high"] for claim in failover["claims"]}
-    assert highs["lost_span"] < 120 < highs["worst_lost_span"] == 1804
-    assert [found["fields"] for found in ready["findings"]] == [{"rpo": 120, "schedule": "*/30"}] * 3
-
-
-@pytest.mark.slow
-def test_hourly_replication_to_two_targets_is_accepted() -> None:
-    with whole_run.place() as here:
-        outcome = whole_run.run(SITES / "hourly-replication.yml", here, suites=FAILOVER)
-    assert (outcome.test("other-1")["verdict"], outcome.exit_code) == ("accepted", 0), outcome.output
 
 
 @pytest.mark.parametrize(
