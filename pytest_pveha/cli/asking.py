@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Generator, Iterator, Mapping
+from dataclasses import replace
 from functools import partial
 
 from pytest_pveha.cli.asking_backups import ask_backups
@@ -174,16 +175,23 @@ def _readiness(inventory: InventoryFile, observer: Observer, problems: dict[str,
     for result in run_checks(observer):
         title, answer, gate = result.check.title, result.answer, Gate.of([result], inventory)
         if answer.verdict != "yes" and answer.saw in problems:
-            same = f"the same as for “{problems[answer.saw]}”"
             warns = bool(gate.warnings) and not gate.shut and not gate.narrow
-            yield PreflightAnswer(answer.verdict, title, same, blocks=not warns, warns=warns)
+            yield PreflightAnswer(answer.verdict, title, _same(problems[answer.saw]), blocks=not warns, warns=warns)
             continue
         if answer.verdict != "yes":
             problems[answer.saw] = title
         if gate == Gate():
             yield PreflightAnswer(answer.verdict, title, answer.saw)
-        yield from (PreflightAnswer.of(title, finding) for finding in (*gate.shut, *gate.warnings))
-        yield from (PreflightAnswer.of(title, finding, only=(finding.subject,)) for finding in gate.narrow)
+        for finding in (*gate.shut, *gate.warnings, *gate.narrow):
+            only = (finding.subject,) if finding in gate.narrow else ()
+            told = (
+                replace(finding, details=_same(problems[finding.details])) if finding.details in problems else finding
+            )
+            yield PreflightAnswer.of(title, told, only=only)
+
+
+def _same(title: str) -> str:
+    return f"the same as for “{title}”"
 
 
 def _predictions(inventory: InventoryFile, observer: Observer) -> Iterator[PreflightAnswer]:

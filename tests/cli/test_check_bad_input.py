@@ -112,7 +112,7 @@ def test_changed_host_key(realish: Realish, tmp_path: Path) -> None:
     assert line.startswith("NO          SSH to pve2: ")
     assert "its host key is another one" in line
     assert "We did not log in" in line
-    assert done.out.count("its host key is another one") == 1
+    assert done.out.count("its host key is another one") == 1, done.out
     assert realish.touched() == []
 
 

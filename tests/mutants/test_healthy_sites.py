@@ -29,12 +29,12 @@ def test_a_healthy_site_is_accepted() -> None:
 
 @pytest.mark.parametrize("site", ["bonds", ""], ids=["bonded", "single"])
 def test_bonds_that_are_as_they_must_be(site: str) -> None:
-    """Both checks say yes, of bonds and where there are none."""
+    """All four checks say yes, of bonds and where there are none."""
     with whole_run.place() as here:
         inventory = here.inventory(**SITES[site][1])
         suite = ROOT / "suites" / "readiness" / "test_bonds.py"
         outcome = whole_run.run(inventory, here, "-m", "readiness", suites=suite)
-        assert [test["verdict"] for test in outcome.verdict["tests"]] == ["accepted"] * 2, outcome.output
+        assert [test["verdict"] for test in outcome.verdict["tests"]] == ["accepted"] * 4, outcome.output
 
 
 @pytest.mark.proof

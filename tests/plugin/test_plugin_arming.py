@@ -358,7 +358,7 @@ def test_a_guest_never_to_be_touched_keeps_its_node(house: House, project: Bench
     real(house, project, bystanders="all", never_touch={"guests": ["vm:102"]})
     before = len(house.lines())
     result = project.pytest(*ARMED, "suites/test_it.py::test_cut")
-    assert "never_touch: vm:102 would be reached, and `consent.never_touch` names it" in refused(result, "test_cut"), (
+    assert "the fault would reach vm:102, which consent.never_touch protects" in refused(result, "test_cut"), (
         result.text
     )
     assert house.since(before) == []

@@ -15,12 +15,13 @@ from pytest_pveha.faults.safety.objections.guests import memory
 from pytest_pveha.handles.cluster import Cluster, GuestRow, Rules
 from pytest_pveha.handles.guest import Guests, Nodes
 from pytest_pveha.handles.ha_homes import homes, rightful, strangers
-from pytest_pveha.observe.answer import no, yes
+from pytest_pveha.observe.answer import wrong, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.placement import by_the_rules
 from pytest_pveha.readiness.checks import CHECKS
 from pytest_pveha.readiness.placed import Places, wherever_allowed
 from pytest_pveha.scenario.guest_homes import Homes
+from pytest_pveha.terms.finding import Code
 from tests.sim.api_kit import CLOCK, FIRST, THIRD, PlayedApi
 from tests.sim.ha_kit import Site, guest
 from tests.sim.servers_kit import small_site
@@ -113,7 +114,7 @@ def test_an_unknown_setting_is_cant_tell_for_its_guests_alone(setting: dict[str,
     answers = {check.name: (check.ask(observer(rules)), check.blocks) for check in CHECKS if "rules" in check.name}
     assert {name: (answer.verdict, blocks) for name, (answer, blocks) in answers.items()} == {
         "rules": ("yes", True),
-        "rules-known": ("cant_tell", False),
+        "rules-known": ("no", False),
     }
     assert objection(rules, "pve1") == "ha-rule-not-understood"
     assert objection(rules, "pve3") is None
@@ -129,6 +130,7 @@ def test_an_unknown_setting_reaches_partners() -> None:
 @pytest.mark.parametrize(("lacking", "verdict"), [("", "yes"), ("vm:101", "cant_tell"), ("vm:103", "no")])
 def test_the_gate_cant_tell_only_where_the_unknown_rule_matters(lacking: str, verdict: str) -> None:
     def ask(may: Places) -> Any:
-        return no("pve3 lacks a disk") if lacking and "pve3" in may.get(lacking, NODES) else yes("")
+        lacks = Code("lacks-a-disk", "pve3 lacks a disk of {subject}", "Add it")
+        return wrong(lacks(lacking)) if lacking and "pve3" in may.get(lacking, NODES) else yes("")
 
     assert wherever_allowed(observer(read(NEVER | {"weight": 3})), ask).verdict == verdict
