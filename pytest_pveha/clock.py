@@ -18,6 +18,9 @@ from typing import Protocol
 from pytest_pveha.errors import Interrupted, TimedOut
 
 SECOND = 1_000_000_000
+READ = 10.0
+"""Seconds that one request or command may take if its caller gives no deadline. Around a membership change the API can
+hang for more than five (measured on a PVE 9.1.9 control plane), which is no outage."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -51,6 +54,11 @@ class Deadline:
     def sooner(self, seconds: float) -> Deadline:
         """Return the earlier of this deadline and ``seconds`` from now."""
         return Deadline(self.clock, min(self.mono, self.clock.now().mono + round(seconds * SECOND)))
+
+
+def seconds_left(deadline: Deadline | None) -> float:
+    """Return how long a request may take that begins now."""
+    return READ if deadline is None else deadline.remaining()
 
 
 @dataclass(frozen=True, slots=True)

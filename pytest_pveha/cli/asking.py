@@ -17,7 +17,7 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile, consent_refusal
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.identity import BMC, own_bmc
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.planning.answer import PreflightAnswer, answer_to
 from pytest_pveha.planning.documents import ask_papers
 from pytest_pveha.planning.losses import ask_losses
@@ -100,7 +100,7 @@ def _left_unhealed(inventory: InventoryFile) -> PreflightAnswer:
 
 
 def _member(site: Site, endpoint: str, views: list[Membership]) -> Answer:
-    view = site.cluster.membership(site.clock.deadline(READ), at=endpoint)
+    view = site.cluster.membership(at=endpoint)
     views.append(view)
     members = ", ".join(sorted(name for name, online in view.online.items() if online))
     return yes(f"cluster {view.cluster}, {'quorate' if view.quorate else 'NOT quorate'}, online: {members}")

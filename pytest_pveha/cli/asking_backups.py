@@ -13,7 +13,7 @@ from pytest_pveha.handles.backups import Backups
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.handles.pbs import AUDIT, Pbs, PbsSnapshot, may_restore
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.planning.answer import PreflightAnswer, answer_to
 from pytest_pveha.readiness.backups import protected
 from pytest_pveha.terms.guest_id import GuestId
@@ -48,13 +48,13 @@ def _asked(what: str, ask: Callable[[], Answer]) -> PreflightAnswer:
 
 
 def _version(observer: Observer, pbs: Pbs) -> Answer:
-    version = pbs.version(observer.site.clock.deadline(READ))
+    version = pbs.version()
     return yes(f"Proxmox Backup Server {version}, with the certificate that the inventory pins")
 
 
 def _usage(observer: Observer, pbs: Pbs) -> Answer:
     try:
-        total, used = pbs.usage(observer.site.clock.deadline(READ))
+        total, used = pbs.usage()
     except ProtocolError as error:
         if error.status in (400, 404):
             return no(f"{error}. Type `proxmox-backup-manager datastore list` there, and correct backup.pbs.datastore")
@@ -73,7 +73,7 @@ def _usage(observer: Observer, pbs: Pbs) -> Answer:
 
 
 def _rights(observer: Observer, pbs: Pbs) -> Answer:
-    held = pbs.rights(observer.site.clock.deadline(READ))
+    held = pbs.rights()
     if AUDIT not in held:
         names = ", ".join(sorted(held)) or "nothing"
         return no(
@@ -88,7 +88,7 @@ def _rights(observer: Observer, pbs: Pbs) -> Answer:
 
 def _same(observer: Observer, backups: Backups, pbs: Pbs) -> Answer:
     """Check that the cluster writes its backups where the inventory expects them."""
-    configured = backups.storage(observer.site.clock.deadline(READ))
+    configured = backups.storage()
     if configured.get("type") != "pbs":
         return no(f"it is of type {configured.get('type', 'unknown')}, not pbs; correct backup.storage")
     declared = {"datastore": pbs.datastore, "namespace": pbs.namespace}
@@ -117,8 +117,8 @@ def _tiers(observer: Observer, backups: Backups, pbs: Pbs) -> Iterator[Preflight
 
     def look() -> Answer:
         nonlocal owner
-        kept.extend(pbs.snapshots(observer.site.clock.deadline(READ)))
-        owner = backups.storage(observer.site.clock.deadline(READ)).get("username", "")
+        kept.extend(pbs.snapshots())
+        owner = backups.storage().get("username", "")
         return yes(f"{len(kept)} backups, of {len({snapshot.sid for snapshot in kept})} guests")
 
     listed = _asked("Backups on the server", look)

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import PreflightRefused, ProtocolError, SiteError
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, Reach, Restoring, Undo
 from pytest_pveha.faults.restore_allowed import not_restorable
@@ -23,7 +23,7 @@ from pytest_pveha.inventory import parse_duration
 from pytest_pveha.inventory.storage import Restore
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.copies import Original, RestoredCopy, age, original
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.kinds import BackupLine, Note
 from pytest_pveha.terms.guest_id import GuestId
 
@@ -101,15 +101,14 @@ class GuestRestored(Fault):
         return Reach(frozenset(), costs_membership=False, restoring=restoring, act=Act(privileges=frozenset(needed)))
 
     def preflight(self, observer: Observer) -> None:
-        clock = observer.site.clock
         try:
-            settings = observer.site.copies.settings(self.copy, self.node, clock.deadline(READ))
+            settings = observer.site.copies.settings(self.copy, self.node)
             volumes = self._volumes(observer)
         except SiteError as error:
             raise PreflightRefused(
                 f"whether {self.copy} is free cannot be told, so nothing was made: {error}"
             ) from error
-        if settings is not None or volumes or not observer.site.copies.free(_number(self.copy), clock.deadline(READ)):
+        if settings is not None or volumes or not observer.site.copies.free(_number(self.copy)):
             raise PreflightRefused(
                 f"another guest or volume has just been created as {self.copy}, so nothing was restored; run the test "
                 f"again, and it takes another number"
@@ -132,7 +131,7 @@ class GuestRestored(Fault):
         """Whether the node's cluster file system has a configuration for the copy."""
         node = observer.site.nodes[self.node]
         try:
-            node.disk.read(restored_guests.config_file(self.copy, self.node), observer.site.clock.deadline(READ))
+            node.disk.read(restored_guests.config_file(self.copy, self.node))
         except ProtocolError as error:
             return no(f"{self.copy} is not there on {self.node}: {error}")
         return yes(f"{self.copy} is there on {self.node}")
@@ -146,9 +145,9 @@ class GuestRestored(Fault):
 
     def healed(self, observer: Observer) -> Answer:
         """Whether the copy, its disks and our restore are gone. Another guest under that number stays."""
-        site, deadline = observer.site, observer.site.clock.deadline
-        settings = site.copies.settings(self.copy, self.node, deadline(READ))
-        tasks = site.copies.restores(self.copy, self.node, self.since, deadline(READ), user=self.user)
+        site = observer.site
+        settings = site.copies.settings(self.copy, self.node)
+        tasks = site.copies.restores(self.copy, self.node, self.since, user=self.user)
         if any(task.running for task in tasks):
             return no(f"a restore to {self.copy} still runs on {self.node}")
         if settings is not None:
@@ -170,8 +169,8 @@ class GuestRestored(Fault):
     def _step(self, observer: Observer) -> bool:
         """Take the undo's next step. Return False if there is none."""
         site, deadline = observer.site, observer.site.clock.deadline
-        settings = site.copies.settings(self.copy, self.node, deadline(READ))
-        tasks = site.copies.restores(self.copy, self.node, self.since, deadline(READ), user=self.user)
+        settings = site.copies.settings(self.copy, self.node)
+        tasks = site.copies.restores(self.copy, self.node, self.since, user=self.user)
         if settings is None:
             return bool(tasks) and self._free_leftover(observer, tasks[0])
         if not self.owns(settings, restored=bool(tasks)):
@@ -179,7 +178,7 @@ class GuestRestored(Fault):
         running = next((task for task in tasks if task.running), None)
         if running is not None:
             site.copies.stop_task(running.upid, self.node, deadline(READ))
-        elif self.copy in observer.site.nodes[self.node].processes(deadline(READ)).ages:
+        elif self.copy in observer.site.nodes[self.node].processes().ages:
             if "lock" in settings:
                 site.copies.unlock(self.copy, site.nodes[self.node], deadline(READ))
             site.copies.stop(self.copy, self.node, deadline(READ))
@@ -196,7 +195,7 @@ class GuestRestored(Fault):
         unused = [key for key in sorted(settings) if re.fullmatch(UNUSED, key)]
         if not unused:
             return []
-        created = observer.site.copies.created(task.upid, self.node, observer.site.clock.deadline(READ))
+        created = observer.site.copies.created(task.upid, self.node)
         return [key for key in unused if settings[key] not in created.volumes]
 
     def _free_leftover(self, observer: Observer, task: TaskState) -> bool:
@@ -207,7 +206,7 @@ class GuestRestored(Fault):
         site, deadline = observer.site, observer.site.clock.deadline
         if task.running or task.succeeded or not (there := self._volumes(observer)):
             return False
-        if site.copies.created(task.upid, self.node, deadline(READ)).attached:
+        if site.copies.created(task.upid, self.node).attached:
             return False
         if left := self._ours(observer, task, there):
             site.copies.free_volume(left[0], site.nodes[self.node], deadline(FREE))
@@ -224,10 +223,10 @@ class GuestRestored(Fault):
         A restore that fails removes its volumes itself, unless its worker is killed. None is ours once another guest
         has the number.
         """
-        site, deadline = observer.site, observer.site.clock.deadline
-        if not site.copies.free(_number(self.copy), deadline(READ)):
+        site = observer.site
+        if not site.copies.free(_number(self.copy)):
             return []
-        logged = site.copies.created(task.upid, self.node, deadline(READ)).volumes
+        logged = site.copies.created(task.upid, self.node).volumes
         if logged or not (task.killed or task.succeeded):
             return [volume for volume in volumes if volume in logged]
         return [volume for volume in volumes if (name := _DISK.search(volume)) and int(name["index"]) < self.disks]
@@ -286,13 +285,13 @@ def chosen(observer: Observer, guest: Guest) -> Choice:
     Raises:
         PreflightRefused: there is no backup or no free number, or the site doesn't say.
     """
-    site, deadline = observer.site, observer.site.clock.deadline
+    site = observer.site
     if site.backups is None or (terms := site.backups.block.restore) is None:
         raise PreflightRefused("the inventory has no block backup.restore, so nothing is restored")
     try:
         before = original(observer, guest)
         backup = _newest(observer, site.backups, guest, before.node)
-        node = (terms.node or _roomiest(observer)) if site.backups.shared(deadline(READ)) else before.node
+        node = (terms.node or _roomiest(observer)) if site.backups.shared() else before.node
         contents = _contents(observer, site.backups, backup, node)
         number = _vacant(observer, site.backups, terms, node)
     except SiteError as error:
@@ -329,7 +328,7 @@ def planned(observer: Observer, choice: Choice, tag: str, *, live: bool) -> Gues
     if why := not_restorable(site, settings, choice.copy_sid, choice.terms.storage, inside):
         raise PreflightRefused(f"the backup of {choice.guest.sid} is not restored, which says nothing about it: {why}")
     sizes = new_volumes(settings, choice.contents.saved)
-    offset = site.nodes[choice.node].clock_offset(site.clock.deadline(READ))
+    offset = site.nodes[choice.node].clock_offset()
     return GuestRestored(
         choice.guest.sid,
         choice.copy_sid,
@@ -353,17 +352,17 @@ def _vacant(observer: Observer, backups: Backups, terms: Restore, node: str) -> 
 
     Only the storage for the copy must answer. Volumes that another one hides are safe too: the undo deletes none.
     """
-    site, deadline = observer.site, observer.site.clock.deadline
-    sids = [*site.cluster.guests(deadline(READ)), *site.cluster.ha_rules(deadline(READ)).resources]
-    used = {_number(sid) for sid in sids} | {job.vmid for job in site.replication.jobs(deadline(READ)).values()}
+    site = observer.site
+    sids = [*site.cluster.guests(), *site.cluster.ha_rules().resources]
+    used = {_number(sid) for sid in sids} | {job.vmid for job in site.replication.jobs().values()}
     elsewhere = [place for place in _places(observer, node) if place != (terms.storage, node)]
 
     def owns_volume(sid: str) -> bool:
-        if backups.disks(terms.storage, sid, node, deadline(READ)):
+        if backups.disks(terms.storage, sid, node):
             return True
         for storage, name in list(elsewhere):
             try:
-                if backups.disks(storage, sid, name, deadline(READ)):
+                if backups.disks(storage, sid, name):
                     return True
             except SiteError as error:
                 elsewhere.remove((storage, name))
@@ -372,7 +371,7 @@ def _vacant(observer: Observer, backups: Backups, terms: Restore, node: str) -> 
 
     first, last = terms.ids
     for number in range(first, last + 1):
-        if number not in used and site.copies.free(number, deadline(READ)) and not owns_volume(str(GuestId.vm(number))):
+        if number not in used and site.copies.free(number) and not owns_volume(str(GuestId.vm(number))):
             return number
     return None
 
@@ -381,13 +380,13 @@ def _places(observer: Observer, first: str) -> Iterator[tuple[str, str]]:
     """Yield each storage for disks with each node that has it; a shared one only once, if possible with ``first``."""
     site = observer.site
     nodes = sorted(site.nodes.names, key=lambda name: name != first)
-    for storage in site.storages.defined(site.clock.deadline(READ)).values():
+    for storage in site.storages.defined().values():
         having = [name for name in nodes if storage.on(name) and storage.content & HOLDS_GUESTS]
         yield from ((storage.name, name) for name in (having[:1] if storage.shared else having))
 
 
 def _newest(observer: Observer, backups: Backups, guest: Guest, node: str) -> Backup:
-    backups_of_guest = backups.of(guest.sid, node, observer.site.clock.deadline(READ))
+    backups_of_guest = backups.of(guest.sid, node)
     if not backups_of_guest:
         raise PreflightRefused(f"there is no backup of {guest.sid} on {backups.block.storage}; nothing can be restored")
     newest = backups_of_guest[0]
@@ -399,15 +398,15 @@ def _newest(observer: Observer, backups: Backups, guest: Guest, node: str) -> Ba
 
 def _contents(observer: Observer, backups: Backups, backup: Backup, node: str) -> Contents:
     """Return the configuration in the backup; empty without its key, which the interlock refuses later."""
-    if backup.key and not backups.key_on(observer.site.nodes[node], observer.site.clock.deadline(READ)):
+    if backup.key and not backups.key_on(observer.site.nodes[node]):
         return Contents({})
-    return backups.contents(backup, node, observer.site.clock.deadline(READ))
+    return backups.contents(backup, node)
 
 
 def _roomiest(observer: Observer) -> str:
     """Return the inventory's node with the most free memory."""
     site = observer.site
-    memory = site.cluster.memory(site.clock.deadline(READ))
+    memory = site.cluster.memory()
     here = {name: total - used for name, (total, used) in memory.items() if name in site.nodes.names}
     if not here:
         raise SiteError("no node says how much memory is free")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from pytest_pveha.clock import READ
 from pytest_pveha.errors import PreflightRefused, SiteError
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, Reach, Undo
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
@@ -12,7 +13,7 @@ from pytest_pveha.handles.bonds import Bond, Card, Member
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,7 +97,7 @@ class BondMemberLoss(Fault):
         return yes(f"{self.member} is a member of {self.bond} of {self.node} again")
 
     def _bond(self, observer: Observer) -> Bond:
-        return bonds.bond(observer.site.nodes[self.node], self.bond, observer.site.clock.deadline(READ))
+        return bonds.bond(observer.site.nodes[self.node], self.bond)
 
     def _member(self, bond: Bond) -> Member:
         for member in bond.members:

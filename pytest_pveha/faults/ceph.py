@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import PreflightRefused, SiteError
 from pytest_pveha.faults import rules
 from pytest_pveha.faults.fault import CephLoss, Danger, DeadMan, Fault, GuestLoss, Reach, Undo
@@ -23,7 +23,7 @@ from pytest_pveha.handles.units import giving_back
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.ceph_map import ASK, told_by
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 
 STOP = 100.0
 """Seconds an OSD may take to stop: systemd kills it after 90 (DefaultTimeoutStopSec)."""
@@ -93,7 +93,7 @@ def osd_killed(faults: Faults, osd: OsdDaemon, *, at_most: str = "20 min") -> Br
 
 def _osd(faults: Faults, osd: OsdDaemon, fault: type[OsdKilled] | type[OsdLost], at_most: str) -> Broken:
     run = faults.run
-    pid = run.site.nodes[osd.node].units.main_pid(osd.unit, run.site.clock.deadline(READ))
+    pid = run.site.nodes[osd.node].units.main_pid(osd.unit)
     osds = _map(run.observer).osds
     if osd.id not in osds:
         raise PreflightRefused(f"Ceph knows no {osd.name}, so nothing was broken")
@@ -263,7 +263,7 @@ class CephNetworkCut(Fault):
         mine = dict(self.addresses)[self.node]
         for name, address in ((name, address) for name, _ in self.addresses if name != self.node for address in mine):
             try:
-                heard = echoes(site.nodes[name], address, ECHOES, ECHO_EVERY, site.clock.deadline(READ)).times
+                heard = echoes(site.nodes[name], address, ECHOES, ECHO_EVERY).times
             except SiteError as error:
                 trouble.append(str(error))
                 continue
@@ -301,7 +301,7 @@ def ceph_network_cut(faults: Faults, victim: Node, network: str, *, at_most: str
     if network != CLUSTER:
         for name, address in mons.addresses.items():
             addresses.get(name, set()).add(address)
-    services = site.cluster.guests(deadline(READ))
+    services = site.cluster.guests()
     return run.break_with(
         lambda tag: CephNetworkCut(
             tag,
@@ -326,10 +326,7 @@ def _echoed(site: Site, victim: Node, addresses: Collection[str]) -> bool:
     for node in site.nodes - {victim}:
         try:
             return bool(addresses) and all(
-                [
-                    echoes(node, address, ECHOES, ECHO_EVERY, site.clock.deadline(READ)).times
-                    for address in sorted(addresses)
-                ]
+                [echoes(node, address, ECHOES, ECHO_EVERY).times for address in sorted(addresses)]
             )
         except SiteError:
             continue
@@ -414,8 +411,8 @@ def _preflight(observer: Observer, name: str, osd: int, pid: int) -> None:
     """Raise PreflightRefused unless the OSD runs as that process, and Ceph calls it up and in."""
     node, unit = observer.site.nodes[name], osd_unit(osd)
     try:
-        active = node.units.active(unit, observer.site.clock.deadline(READ))
-        running = pid in node.pids(observer.site.clock.deadline(READ))
+        active = node.units.active(unit)
+        running = pid in node.pids()
     except SiteError as error:
         raise PreflightRefused(f"osd.{osd} on {name} is not broken: {error}") from error
     if not (active and pid and running):
@@ -433,7 +430,7 @@ def _all_up(observer: Observer, name: str, osds: Iterable[int]) -> None:
 
 
 def _process_gone(observer: Observer, name: str, osd: int, pid: int) -> Answer:
-    if pid in observer.site.nodes[name].pids(observer.site.clock.deadline(READ)):
+    if pid in observer.site.nodes[name].pids():
         return no(f"process {pid} of osd.{osd} still runs on {name}")
     return yes(f"process {pid} of osd.{osd} is gone on {name}")
 
@@ -442,7 +439,7 @@ def _heal_osds(observer: Observer, name: str, osds: Iterable[int], weights: dict
     """Start those OSDs that don't run, and mark them in with their weights."""
     node = observer.site.nodes[name]
     for osd in osds:
-        if not node.units.active(osd_unit(osd), observer.site.clock.deadline(READ)):
+        if not node.units.active(osd_unit(osd)):
             node.units.give_back(osd_unit(osd), observer.site.clock.deadline(STOP))
     states = _map(observer).osds
     for osd, weight in weights.items():
@@ -459,7 +456,7 @@ def _up_and_in(observer: Observer, name: str, weights: dict[int, float]) -> Answ
     observer.look()  # keeps watching the site
     node, states = observer.site.nodes[name], _map(observer).osds
     for osd, weight in weights.items():
-        if not node.units.active(osd_unit(osd), observer.site.clock.deadline(READ)):
+        if not node.units.active(osd_unit(osd)):
             return no(f"{osd_unit(osd)} on {name} does not run")
         if osd not in states or not states[osd].up:
             return no(f"Ceph calls osd.{osd} down")
@@ -499,10 +496,10 @@ def _carries(observer: Observer, carried: Callable[[str], bool]) -> str:
     Raises:
         PreflightRefused: a node or the API doesn't say.
     """
-    site, deadline = observer.site, observer.site.clock.deadline
+    site = observer.site
     try:
-        rings = site.cluster.ring_addresses(deadline(READ))
-        ways = {node.name: node.way(deadline(READ)).at for node in site.nodes}
+        rings = site.cluster.ring_addresses()
+        ways = {node.name: node.way().at for node in site.nodes}
     except SiteError as error:
         raise PreflightRefused(f"what else that network carries cannot be told, so it is not cut: {error}") from error
     for name, addresses in sorted(rings.items()):

@@ -9,7 +9,7 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import dataclass
 
-from pytest_pveha.clock import SECOND, Deadline
+from pytest_pveha.clock import READ, SECOND, Deadline
 from pytest_pveha.errors import PreflightRefused, SiteError, Unreachable
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, Reach, Undo
 from pytest_pveha.faults.news import BOOTS, CUT_OFF, FENCED, NODE_LOST, News
@@ -32,7 +32,7 @@ from pytest_pveha.inventory import parse_duration
 from pytest_pveha.inventory.power import means_of
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.life import answers, booted_anew
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.operator import ask_operator
 from pytest_pveha.terms.placement import seen_name
 
@@ -141,9 +141,8 @@ class KernelCrash(Fault):
 @verb
 def kernel_crash(faults: Faults, victim: Node, *, at_most: str = "45 min") -> Broken:
     """Crash the node's kernel at the start."""
-    deadline = faults.run.site.clock.deadline
-    restarts = watchdog.restarts_after_panic(victim, deadline(READ)) != 0
-    returns = restarts or watchdog.identity(victim, deadline(READ)) != watchdog.SOFTWARE
+    restarts = watchdog.restarts_after_panic(victim) != 0
+    returns = restarts or watchdog.identity(victim) != watchdog.SOFTWARE
     return faults.run.break_with(
         lambda tag: KernelCrash(tag, victim.name, returns), KernelCrash.kind, (victim.name,), parse_duration(at_most)
     )
@@ -224,8 +223,7 @@ class DaemonKilled(Fault):
 @verb
 def daemon_killed(faults: Faults, victim: Node, unit: str, *, at_most: str = "45 min") -> Broken:
     """Kill the daemon at the start."""
-    deadline = faults.run.site.clock.deadline
-    boot_id, pid = victim.boot_id(deadline(READ)), victim.units.main_pid(unit, deadline(READ))
+    boot_id, pid = victim.boot_id(), victim.units.main_pid(unit)
     return faults.run.break_with(
         lambda tag: DaemonKilled(tag, victim.name, bare(unit), pid, boot_id),
         DaemonKilled.kind,
@@ -349,13 +347,12 @@ def daemon_frozen(faults: Faults, victim: Node, unit: str, *, at_most: str = "45
 @verb
 def hang(faults: Faults, victim: Node, *, at_most: str = "45 min") -> Broken:
     """Keep all daemons frozen by which the cluster hears of the node, unless it is reset. Its guests keep running."""
-    deadline = faults.run.site.clock.deadline
-    running = tuple(unit for unit in HA_USERLAND if victim.units.active(unit, deadline(READ)))
+    running = tuple(unit for unit in HA_USERLAND if victim.units.active(unit))
     return _frozen(faults, victim, running, at_most)
 
 
 def _frozen(faults: Faults, victim: Node, units: tuple[str, ...], at_most: str) -> Broken:
-    pids = tuple(victim.units.main_pid(unit, faults.run.site.clock.deadline(READ)) for unit in units)
+    pids = tuple(victim.units.main_pid(unit) for unit in units)
     return faults.run.break_with(
         lambda tag: DaemonsFrozen(tag, victim.name, tuple(map(bare, units)), pids),
         DaemonsFrozen.kind,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import PreflightRefused, SiteError
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, GuestLoss, Reach, Undo
 from pytest_pveha.faults.ha_requests import request
@@ -20,7 +20,7 @@ from pytest_pveha.handles.shell import quote
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.ha import HaRefusals
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.reachable import answering
 from pytest_pveha.terms.guest_id import GuestId
 
@@ -61,7 +61,7 @@ class GuestKilled(Fault):
     def preflight(self, observer: Observer) -> None:
         _started_there(observer, self.sid, self.node)
         try:
-            now = guest_process.pid(_node(observer, self.node), self.sid, observer.site.clock.deadline(READ))
+            now = guest_process.pid(_node(observer, self.node), self.sid)
         except SiteError as error:
             raise PreflightRefused(f"the process of {self.sid} is not to be seen: {error}") from error
         if now != self.pid:
@@ -80,7 +80,7 @@ class GuestKilled(Fault):
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether the process is missing in the node's process table."""
-        if self.pid in _node(observer, self.node).pids(observer.site.clock.deadline(READ)):
+        if self.pid in _node(observer, self.node).pids():
             return no(f"process {self.pid} of {self.sid} still runs on {self.node}")
         return yes(f"process {self.pid} of {self.sid} is gone on {self.node}")
 
@@ -102,7 +102,7 @@ class GuestKilled(Fault):
 def guest_killed(faults: Faults, guest: Guest, *, at_most: str = "20 min") -> Broken:
     """Kill the guest's process. HA should restart it."""
     node = _home(faults.run.site, guest)
-    pid = guest_process.pid(node, guest.sid, faults.run.site.clock.deadline(READ))
+    pid = guest_process.pid(node, guest.sid)
     return in_force(faults, GuestKilled(guest.sid, node.name, pid, _places(guest)), [guest.sid], at_most)
 
 
@@ -189,7 +189,7 @@ class GuestMoved(Fault):
             if answer.verdict != "yes":
                 return answer
         if self.failback:
-            rules = observer.site.cluster.ha_rules(observer.site.clock.deadline(READ))
+            rules = observer.site.cluster.ha_rules()
             if (now := rules.resources.get(self.sid, {}).get("failback", "default")) != self.failback:
                 return no(f"the failback of {self.sid} is {now}, and was {self.failback}")
         return answer
@@ -202,7 +202,7 @@ def guest_moved(faults: Faults, guest: Guest, to: Node, *, alive: bool = True, a
     HA won't move it home at once if the guest has a ``failback`` of its own.
     """
     site = faults.run.site
-    node, rules = _home(site, guest), site.cluster.ha_rules(site.clock.deadline(READ))
+    node, rules = _home(site, guest), site.cluster.ha_rules()
     failback = failback_to_lift(rules, site.nodes.names, guest.sid, to.name)
     return in_force(faults, GuestMoved(guest.sid, node.name, to.name, alive, failback), [guest.sid], at_most)
 
@@ -268,13 +268,13 @@ class BridgeDown(Fault):
 def bridge_down(faults: Faults, guest: Guest, *, at_most: str = "20 min") -> Broken:
     """Keep the guest without a network."""
     node = _home(faults.run.site, guest)
-    cards = tuple(sorted(guest_process.cards(node, guest.sid, faults.run.site.clock.deadline(READ))))
+    cards = tuple(sorted(guest_process.cards(node, guest.sid)))
     return in_force(faults, BridgeDown(guest.sid, node.name, cards, _places(guest)), [guest.sid], at_most)
 
 
 def _home(site: Site, guest: Guest) -> Node:
     """Return the node on which HA has the guest now."""
-    services = site.cluster.manager(site.clock.deadline(READ)).services
+    services = site.cluster.manager().services
     if guest.sid not in services:
         raise PreflightRefused(f"{guest.sid} is no HA service, so nothing was broken; add it to HA")
     return site.nodes[services[guest.sid].node]
@@ -350,7 +350,7 @@ def _runs(observer: Observer, sid: str, node: str | None = None) -> Answer:
 
 
 def _cards(observer: Observer, node: str, sid: str) -> dict[str, bool]:
-    return guest_process.cards(_node(observer, node), sid, observer.site.clock.deadline(READ))
+    return guest_process.cards(_node(observer, node), sid)
 
 
 def _set(card: str, state: str) -> tuple[str, ...]:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.clock import READ
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.kinds import Note
 
 

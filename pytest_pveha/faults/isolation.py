@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import HarmSeen, NoEffect, PreflightRefused, SiteError
 from pytest_pveha.faults import rules
 from pytest_pveha.faults.crash import given_up, on_guard, reset_given_up
@@ -21,7 +21,7 @@ from pytest_pveha.handles.units import gone_from_boots, only_while_armed
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.observe import life
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
-from pytest_pveha.observe.observer import READ, Observer, View
+from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.terms.finding import carrying, define
 
 RESET = 100.0
@@ -84,9 +84,7 @@ class Isolation(Fault):
             check_device(self.device)
         check_free(observer, self.tag, (self.node,))
         site = observer.site
-        if _is_guarded(observer, self.node) and not site.nodes[self.node].watchdog_has_clients(
-            site.clock.deadline(READ)
-        ):
+        if _is_guarded(observer, self.node) and not site.nodes[self.node].watchdog_has_clients():
             raise PreflightRefused(
                 f"no daemon holds the watchdog of {self.node} open, so its guests would run twice if it were isolated; "
                 f"`systemctl status watchdog-mux pve-ha-lrm` there"
@@ -130,7 +128,7 @@ class Isolation(Fault):
     def healed(self, observer: Observer) -> Answer:
         """Whether the node itself says that unit and rules are gone. A silent one may boot with them."""
         node, deadline = observer.site.nodes[self.node], observer.site.clock.deadline
-        if node.units.listed(f"{self._unit}*", deadline(READ)):
+        if node.units.listed(f"{self._unit}*"):
             return no(f"{self.node} still has the unit {self._unit}")
         if rules.exist(node, self.tag, deadline(READ)):
             return no(f"{self.node} still has rules called {self.tag}")
@@ -220,10 +218,10 @@ def _addresses(run: FaultScenario, victim: Node) -> tuple[tuple[str, ...], tuple
     """
     site = run.site
     deadline = site.clock.deadline
-    rings = site.cluster.ring_addresses(deadline(READ))
+    rings = site.cluster.ring_addresses()
     ring = {address for name, addresses in rings.items() if name != victim.name for address in addresses}
-    others = {address for node in run.reached - {victim} for address in node.own_addresses(deadline(READ))}
-    others -= victim.own_addresses(deadline(READ))
+    others = {address for node in run.reached - {victim} for address in node.own_addresses()}
+    others -= victim.own_addresses()
     ours = victim.ask(deadline(READ), WAY).seen_from
     if ours in others and site.has_ceph:
         raise PreflightRefused(
@@ -235,11 +233,10 @@ def _addresses(run: FaultScenario, victim: Node) -> tuple[tuple[str, ...], tuple
 
 def _device(run: FaultScenario, victim: Node) -> tuple[str, int]:
     """Return the quorum device's address and port; empty without one."""
-    deadline = run.site.clock.deadline
-    return corosync.device_host(victim, deadline(READ)) if corosync.quorum(victim, deadline(READ)).device else ("", 0)
+    return corosync.device_host(victim) if corosync.quorum(victim).device else ("", 0)
 
 
 def _is_guarded(observer: Observer, name: str) -> bool:
     """Whether the node's LRM is active, so that its watchdog resets it without quorum."""
-    lrm = observer.site.cluster.manager(observer.site.clock.deadline(READ)).lrms.get(name)
+    lrm = observer.site.cluster.manager().lrms.get(name)
     return lrm is not None and lrm.guarded

@@ -10,7 +10,7 @@ from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import ShellLine, all_of, piped, quote
 from pytest_pveha.observe.answer import Answer, no, yes
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.guest_id import GuestId
 
 ASKING = 30.0
@@ -121,7 +121,7 @@ class Maintenance(Fault):
 def maintenance(faults: Faults, node: Node, *, at_most: str = "45 min") -> Broken:
     """Keep the node in maintenance."""
     site = faults.run.site
-    services = site.cluster.manager(site.clock.deadline(READ)).services
+    services = site.cluster.manager().services
     falling = tuple(
         sorted(sid for sid, row in services.items() if row.node == node.name and GuestId.of(sid).is_container)
     )

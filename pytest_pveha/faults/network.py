@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from ipaddress import ip_address
 from typing import Any
 
+from pytest_pveha.clock import READ
 from pytest_pveha.errors import PreflightRefused, SiteError
 from pytest_pveha.faults import rules
 from pytest_pveha.faults.crash import given_up, on_guard, reset_given_up
@@ -20,7 +21,7 @@ from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 
 BOTH = "both"
 
@@ -137,7 +138,7 @@ class Partition(Fault):
 
     def _links_down(self, observer: Observer) -> Answer:
         for name in self.cut_off:
-            links = corosync.links(observer.site.nodes[name], observer.site.clock.deadline(READ))
+            links = corosync.links(observer.site.nodes[name])
             gone = {peer for peer in set().union(*links.values()) if not any(up[peer] for up in links.values())}
             unheard = len(self.rest) + len(self.silent) + (len(self.cut_off) - 1 if self.apart else 0)
             if len(gone) < unheard:
@@ -224,7 +225,7 @@ def pair_cut(faults: Faults, one: Node, other: Node, *, at_most: str = "20 min")
 @verb
 def blip_of_pair(faults: Faults, one: Node, other: Node, *, lasting: str) -> None:
     """Keep two nodes from hearing each other for that long, while all others hear both, and heal."""
-    undone_by = corosync.ring(faults.run.site.cluster, faults.run.site.clock.deadline(READ)).undone_by
+    undone_by = corosync.ring(faults.run.site.cluster).undone_by
     at_most = f"{undone_by - SOON:.1f} s"
     with _cut_pair(faults.run, one, other, Nodes((one, other)), at_most, grace=SOON, brief=undone_by):
         faults.run.hold_broken(lasting)
@@ -234,7 +235,7 @@ def _cut_pair(
     run: FaultScenario, one: Node, other: Node, victims: Nodes, at_most: str, grace: float = GRACE, brief: float = 0.0
 ) -> Broken:
     everybody(run, f"{one.name} from {other.name} alone")
-    addresses = tuple(sorted(run.site.cluster.ring_addresses(run.site.clock.deadline(READ)).items()))
+    addresses = tuple(sorted(run.site.cluster.ring_addresses().items()))
 
     def cut(tag: str, brief: float = brief) -> Partition:
         return Partition(tag, (one.name,), (other.name,), addresses, about_quorum=True, pair=True, brief=brief)
@@ -252,7 +253,7 @@ def _cut_pair(
 
 def _brief_cut(run: FaultScenario, cut_off: Nodes, **how: Any) -> Broken:
     """Cut nodes off for so short that no watchdog expires, even if only the nodes undo it."""
-    ring = corosync.ring(run.site.cluster, run.site.clock.deadline(READ))
+    ring = corosync.ring(run.site.cluster)
     at_most = f"{ring.undone_by - SOON:.1f} s"
     return cut_links(run, cut_off, cut_off, at_most, grace=SOON, brief=ring.undone_by, **how)
 
@@ -263,7 +264,7 @@ def cut_links(
     """Cut those nodes off. ``how`` are further fields of ``Partition``."""
     reached = run.reached
     rest, silent = reached - cut_off, (run.site.nodes - reached - cut_off).names
-    addresses = tuple(sorted(run.site.cluster.ring_addresses(run.site.clock.deadline(READ)).items()))
+    addresses = tuple(sorted(run.site.cluster.ring_addresses().items()))
     if how.get("about_quorum"):
         how |= _deciding_device(run, rest)
 
@@ -284,10 +285,10 @@ def cut_links(
 def _deciding_device(run: FaultScenario, rest: Nodes) -> dict[str, Any]:
     """Return the quorum device's address and port if its votes would keep the rest, or a single node, quorate."""
     node = next(iter(run.reached))
-    votes = corosync.quorum(node, run.site.clock.deadline(READ))
+    votes = corosync.quorum(node)
     if not votes.device or max(len(rest), 1) + votes.device < votes.quorum:
         return {}
-    host, port = corosync.device_host(node, run.site.clock.deadline(READ))
+    host, port = corosync.device_host(node)
     return {"device": host, "port": port}
 
 
@@ -327,7 +328,7 @@ class LinkLoss(Fault):
             check_addresses(name, (address,))
         check_free(observer, self.tag, self.nodes)
         for name in self.nodes:
-            links = corosync.links(observer.site.nodes[name], observer.site.clock.deadline(READ))
+            links = corosync.links(observer.site.nodes[name])
             if self.link not in links or not spare(links, (self.link,), len(self.silent)):
                 raise PreflightRefused(
                     f"node {name} has {len(links)} corosync links, and none but link {self.link} is up to every node: "
@@ -347,7 +348,7 @@ class LinkLoss(Fault):
     def took_effect(self, observer: Observer) -> Answer:
         """Whether each node's corosync calls the link to every other node disconnected."""
         for name in self.nodes:
-            links = corosync.links(observer.site.nodes[name], observer.site.clock.deadline(READ))
+            links = corosync.links(observer.site.nodes[name])
             if self.link not in links:
                 return cant_tell(f"{name} tells of no link {self.link}")
             if up := [str(peer) for peer, connected in links[self.link].items() if connected]:
@@ -366,7 +367,7 @@ class LinkLoss(Fault):
 def link_loss(faults: Faults, nodes: Nodes, link: int, *, at_most: str = "10 min") -> Broken:
     """Keep that corosync link of these nodes cut."""
     site = faults.run.site
-    rings = site.cluster.ring_addresses(site.clock.deadline(READ))
+    rings = site.cluster.ring_addresses()
     addresses = tuple((name, ring[link]) for name, ring in sorted(rings.items()) if len(ring) > link)
     silent = site.nodes - faults.run.reached
     reachable = nodes - silent
@@ -419,7 +420,7 @@ class QdeviceLoss(Fault):
     def took_effect(self, observer: Observer) -> Answer:
         """Whether every node's corosync-qdevice says that it isn't connected."""
         for name in self.nodes:
-            state = corosync.device_state(observer.site.nodes[name], observer.site.clock.deadline(READ))
+            state = corosync.device_state(observer.site.nodes[name])
             if state == "Connected":
                 return no(f"{name} is still connected to the quorum device")
         observer.look()
@@ -436,7 +437,7 @@ class QdeviceLoss(Fault):
 def qdevice_loss(faults: Faults, *, at_most: str = "10 min") -> Broken:
     """Keep every node cut off from the quorum device."""
     reachable = faults.run.reached
-    host, port = corosync.device_host(next(iter(reachable)), faults.run.site.clock.deadline(READ))
+    host, port = corosync.device_host(next(iter(reachable)))
     return faults.run.break_with(
         lambda tag: QdeviceLoss(tag, reachable.names, host, port),
         QdeviceLoss.kind,

@@ -12,7 +12,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.handles.units import bare
 from pytest_pveha.observe.answer import Answer, no, yes
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 
 STOP = 90.0
 """Seconds a unit may take to stop: pve-ha-crm's own limit is 65, and an LRM's workers may take longer."""
@@ -51,7 +51,7 @@ class ServiceStopped(Fault):
             raise PreflightRefused(f"{self.unit} is never stopped: while it has clients that resets the machine")
         node = observer.site.nodes[self.node]
         try:
-            active = node.units.active(self.unit, observer.site.clock.deadline(READ))
+            active = node.units.active(self.unit)
         except SiteError as error:
             raise PreflightRefused(f"{self.unit} on {self.node} cannot be stopped: {error}") from error
         if not active or not self.pid:
@@ -65,7 +65,7 @@ class ServiceStopped(Fault):
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether the process is missing in the node's process table."""
-        if self.pid in observer.site.nodes[self.node].pids(observer.site.clock.deadline(READ)):
+        if self.pid in observer.site.nodes[self.node].pids():
             return no(f"process {self.pid} of {self.unit} still runs on {self.node}")
         return yes(f"process {self.pid} of {self.unit} is gone on {self.node}")
 
@@ -74,7 +74,7 @@ class ServiceStopped(Fault):
 
     def healed(self, observer: Observer) -> Answer:
         node = observer.site.nodes[self.node]
-        if not node.units.active(self.unit, observer.site.clock.deadline(READ)):
+        if not node.units.active(self.unit):
             return no(f"{self.unit} on {self.node} is not active")
         return yes(f"{self.unit} on {self.node} is active")
 
@@ -82,7 +82,7 @@ class ServiceStopped(Fault):
 @verb
 def service_stopped(faults: Faults, node: Node, unit: str, *, at_most: str = "20 min") -> Broken:
     """Keep that daemon of the node stopped."""
-    pid = node.units.main_pid(unit, faults.run.site.clock.deadline(READ))
+    pid = node.units.main_pid(unit)
     return in_force(faults, ServiceStopped(node.name, unit, pid), [node.name], at_most)
 
 
@@ -130,8 +130,8 @@ class ServiceRestarted(Fault):
     def took_effect(self, observer: Observer) -> Answer:
         """Whether the unit has another main process, by the node's process table."""
         node = observer.site.nodes[self.node]
-        now = node.units.main_pid(self.unit, observer.site.clock.deadline(READ))
-        running = node.pids(observer.site.clock.deadline(READ))
+        now = node.units.main_pid(self.unit)
+        running = node.pids()
         if self.pid in running:
             return no(f"process {self.pid} of {self.unit} still runs on {self.node}")
         if now not in running:
@@ -148,5 +148,5 @@ class ServiceRestarted(Fault):
 @verb
 def service_restarted(faults: Faults, node: Node, unit: str, *, at_most: str = "20 min") -> Broken:
     """Restart that daemon of the node."""
-    pid = node.units.main_pid(unit, faults.run.site.clock.deadline(READ))
+    pid = node.units.main_pid(unit)
     return in_force(faults, ServiceRestarted(node.name, unit, pid), [node.name], at_most)

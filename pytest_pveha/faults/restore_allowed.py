@@ -7,7 +7,6 @@ from collections.abc import Mapping
 from pytest_pveha.faults.safety.objections.ourselves import lacking
 from pytest_pveha.handles import restore_rights
 from pytest_pveha.handles.site import Site
-from pytest_pveha.observe.observer import READ
 from pytest_pveha.terms.guest_id import GuestId
 
 
@@ -25,9 +24,7 @@ def not_restorable(site: Site, settings: Mapping[str, str], copy: str, storage: 
     needed = restore_rights.rights(settings, copy, storage)
     if GuestId.of(copy).is_vm:
         needed |= {(f"/vms/{copy.partition(':')[2]}", inside)}
-    held = {
-        path: site.cluster.privileges(path, site.clock.deadline(READ)) for path in sorted({path for path, _ in needed})
-    }
+    held = {path: site.cluster.privileges(path) for path in sorted({path for path, _ in needed})}
     if "Datastore.Allocate" in held[f"/storage/{storage}"]:  # it includes the right to see every volume there
         needed -= {right for right in needed if right[1] in ("VM.Config.Disk", "Datastore.Audit")}
     return lacking(held, needed)

@@ -10,7 +10,7 @@ from functools import partial
 from ipaddress import ip_address, ip_network
 from typing import Literal
 
-from pytest_pveha.clock import Instant
+from pytest_pveha.clock import READ, Instant
 from pytest_pveha.errors import PreflightRefused, SiteError
 from pytest_pveha.faults import rules
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, GuestLoss, QuorumLoss, Reach, Undo
@@ -38,7 +38,7 @@ from pytest_pveha.inventory.power import means_of
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.beside import ask_beside
 from pytest_pveha.observe.ceph_map import ASK, told_by
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.reachable import answering
 
 MON_PORTS = (3300, 6789)
@@ -384,13 +384,13 @@ def room_cut(faults: Faults, room: Nodes, *, blind: bool = False, at_most: str =
             quorum. If a node is the tiebreaker, the room doesn't reach that node anyway.
     """
     site = faults.run.site
-    deadline, every = site.clock.deadline, everybody(faults.run, "a room")
+    every = everybody(faults.run, "a room")
     blind = blind and bool(site.layout.device)
     rest = every - room
     lesser, larger = (room, rest) if blind or len(room) <= len(rest) else (rest, room)
     halves = not blind and len(lesser) == len(larger)
-    addresses = unshared({node.name: node.own_addresses(deadline(READ)) for node in every})
-    host, port = corosync.device_host(next(iter(every)), deadline(READ)) if blind else ("", 0)
+    addresses = unshared({node.name: node.own_addresses() for node in every})
+    host, port = corosync.device_host(next(iter(every))) if blind else ("", 0)
     mons = mons_outside(faults.run.observer, addresses) if blind else ()
 
     def cut(tag: str, brief: float = 0.0) -> RoomCut:
@@ -500,14 +500,14 @@ class SwitchLoss(Fault):
     def took_effect(self, observer: Observer) -> Answer:
         """Whether every node calls its links over the switch and the quorum device behind it disconnected."""
         for name in self.nodes:
-            node, deadline = observer.site.nodes[name], observer.site.clock.deadline
-            links = corosync.links(node, deadline(READ)) if self.links else {}
+            node = observer.site.nodes[name]
+            links = corosync.links(node) if self.links else {}
             for link in self.links:
                 if link not in links:
                     return cant_tell(f"{name} tells of no link {link}")
                 if up := [str(peer) for peer, connected in links[link].items() if connected]:
                     return no(f"{name} calls link {link} to node {', '.join(up)} connected")
-            if self.device and corosync.device_state(node, deadline(READ)) == "Connected":
+            if self.device and corosync.device_state(node) == "Connected":
                 return no(f"{name} is still connected to the quorum device")
         observer.look()
         lost = [f"link {link}" for link in self.links] + ["the quorum device"] * bool(self.device)
@@ -529,20 +529,20 @@ def switch_loss(faults: Faults, switch: str, *, at_most: str = "15 min") -> Brok
 
 def filtered(run: FaultScenario, switch: str) -> Callable[[str], SwitchLoss]:
     """Return what makes the ``SwitchLoss`` of that switch, given the fault's tag."""
-    site, layout, deadline = run.site, run.site.layout, run.site.clock.deadline
+    site, layout = run.site, run.site.layout
     everybody(run, "a switch")
     gone = layout.on_switch(switch)
-    ring = tuple(sorted(site.cluster.ring_addresses(deadline(READ)).items()))
+    ring = tuple(sorted(site.cluster.ring_addresses().items()))
     inside = [ip_network(layout.cidrs[name]) for name in gone if name in layout.cidrs and name != "bmc"]
     known = {address for _, addresses in ring for address in addresses}
-    own = unshared({node.name: node.own_addresses(deadline(READ)) - known for node in site.nodes})
+    own = unshared({node.name: node.own_addresses() - known for node in site.nodes})
     others = tuple(
         (name, tuple(address for address in addresses if any(ip_address(address) in network for network in inside)))
         for name, addresses in own
     )
     device, port = ("", 0)
     if layout.device_switch == switch:
-        device, port = corosync.device_host(next(iter(site.nodes)), deadline(READ))
+        device, port = corosync.device_host(next(iter(site.nodes)))
     bmcs = {node.bmc_address[0] for node in site.nodes if node.bmc_address} if "bmc" in gone else set()
     links = links_of(gone)
     return lambda tag: SwitchLoss(tag, switch, site.nodes.names, links, ring, others, outward_only(bmcs), device, port)
@@ -574,7 +574,7 @@ def seen_to_fail(switch: str, links: Sequence[int], *, device: bool) -> None:
 def carried_elsewhere(observer: Observer, switch: str, nodes: Sequence[str], links: Sequence[int]) -> None:
     """Raise PreflightRefused if a node has no corosync link to all others over another switch."""
     for name in nodes:
-        links_of_node = corosync.links(observer.site.nodes[name], observer.site.clock.deadline(READ))
+        links_of_node = corosync.links(observer.site.nodes[name])
         if not any(number not in links and all(peers.values()) for number, peers in links_of_node.items()):
             raise PreflightRefused(
                 f"no corosync link of {name} but those over {switch} is up to every node: without it the node "

@@ -9,7 +9,7 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import dataclass
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import PreflightRefused, SiteError
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, Reach
 from pytest_pveha.faults.ha_requests import request
@@ -21,7 +21,7 @@ from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
 from pytest_pveha.handles import system
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.answer import Answer, no, yes
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 
 HELD_UP = 300.0
 """Seconds after which healing stops a service that still keeps a node from going down."""
@@ -86,7 +86,7 @@ class CleanReboot(Fault):
 @verb
 def clean_reboot(faults: Faults, victim: Node, *, at_most: str = "45 min") -> Broken:
     """Tell the node to reboot in good order. At the end, wait until it is back."""
-    boot_id = victim.boot_id(faults.run.site.clock.deadline(READ))
+    boot_id = victim.boot_id()
     return in_force(faults, CleanReboot(victim.name, boot_id), [victim.name], at_most)
 
 
@@ -138,7 +138,7 @@ class CleanPowerOff(Fault):
 @verb
 def clean_power_off(faults: Faults, victim: Node, *, at_most: str = "45 min") -> Broken:
     """Tell the node to power off in good order. At the end, switch it on."""
-    boot_id = victim.boot_id(faults.run.site.clock.deadline(READ))
+    boot_id = victim.boot_id()
     return in_force(faults, CleanPowerOff(victim.name, boot_id), [victim.name], at_most)
 
 
@@ -151,7 +151,7 @@ def _ready(observer: Observer, name: str) -> None:
     if state not in IN_SERVICE:
         raise PreflightRefused(f"HA calls {name} {state or 'unknown'}; what its policy does begins with a node online")
     try:
-        state_of_systemd = system.state(observer.site.nodes[name], observer.site.clock.deadline(READ))
+        state_of_systemd = system.state(observer.site.nodes[name])
     except SiteError as error:
         raise PreflightRefused(f"whether {name} goes down could not be told, so nothing was broken: {error}") from error
     if state_of_systemd == system.STOPPING:
@@ -164,7 +164,7 @@ def _going_down(observer: Observer, name: str, boot_id: str) -> Answer:
     if view.membership is not None and view.membership.online.get(name) is False:
         return yes(f"{name} left the membership")
     node = observer.site.nodes[name]
-    state = system.state(node, observer.site.clock.deadline(READ))
+    state = system.state(node)
     if state == system.STOPPING:
         return yes(f"systemd on {name} says {state}")
     if observer.boot_id(node) != boot_id:
@@ -180,12 +180,12 @@ def _let_go(observer: Observer, name: str) -> None:
     view = observer.look()
     if view.manager is None or view.membership is None or not view.membership.online.get(name):
         return
-    node, deadline = observer.site.nodes[name], observer.site.clock.deadline
+    node = observer.site.nodes[name]
     holding = sorted(sid for sid, row in view.manager.services.items() if row.node == name and row.state in _HOLDING)
-    if not holding or system.state(node, deadline(READ)) != system.STOPPING:
+    if not holding or system.state(node) != system.STOPPING:
         return
-    now = observer.site.clock.now().utc / SECOND + node.clock_offset(deadline(READ)).offset
-    lines = node.journal(now - _LOOK_BACK, ("pve-ha-lrm",), deadline(READ))
+    now = observer.site.clock.now().utc / SECOND + node.clock_offset().offset
+    lines = node.journal(now - _LOOK_BACK, ("pve-ha-lrm",))
     asked = [line.at for line in lines if _ASKED in line.text]
     if not asked or now - asked[-1] < HELD_UP:
         return
@@ -212,7 +212,7 @@ def _up(observer: Observer, name: str) -> Answer:
         return view.unseen()
     if not view.membership.online.get(name):
         return no(f"{name} is no member{_switched_off(observer, name)}")
-    if system.state(observer.site.nodes[name], observer.site.clock.deadline(READ)) == system.STOPPING:
+    if system.state(observer.site.nodes[name]) == system.STOPPING:
         return no(f"{name} is still going down")
     state = view.manager.nodes.get(name)
     if state not in IN_SERVICE:

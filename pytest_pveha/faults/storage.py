@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from pytest_pveha.clock import READ
 from pytest_pveha.errors import PreflightRefused, SiteError
 from pytest_pveha.faults import rules
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, GuestLoss, Reach, Undo
@@ -15,7 +16,7 @@ from pytest_pveha.handles.storage_server import Served
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.inventory.people import Consent
 from pytest_pveha.observe.answer import Answer, no, yes
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 
 MARGIN = 5.0
 """Seconds that must remain between the nodes' own undo and the first request that fails."""
@@ -73,7 +74,7 @@ class StorageCut(Fault):
         check_free(observer, self.tag, self.nodes)
         for name in self.nodes:
             for server, port in self.servers:
-                if not storages.reaches(observer.site.nodes[name], server, port, observer.site.clock.deadline(READ)):
+                if not storages.reaches(observer.site.nodes[name], server, port):
                     raise PreflightRefused(
                         f"{name} does not reach {server}, port {port}, the server of storage {self.storage}, before "
                         f"anything is broken"
@@ -93,12 +94,12 @@ class StorageCut(Fault):
         for server, _ in self.servers:
             others = [
                 f"{name} on a corosync link"
-                for name, addresses in site.cluster.ring_addresses(site.clock.deadline(READ)).items()
+                for name, addresses in site.cluster.ring_addresses().items()
                 if server in addresses
             ]
             for node in site.nodes:
-                way = node.way(site.clock.deadline(READ))
-                own = node.own_addresses(site.clock.deadline(READ))
+                way = node.way()
+                own = node.own_addresses()
                 others += [f"an address of {node.name}"] * (server in own | {way.at})
                 others += [f"where {node.name} sees us come from"] * (server == way.seen_from)
             if server == self._device(observer):
@@ -113,7 +114,7 @@ class StorageCut(Fault):
         """Return the quorum device's address as a node's daemon has it; empty without a device."""
         first = observer.site.nodes[self.nodes[0]]
         try:
-            return corosync.device_host(first, observer.site.clock.deadline(READ))[0]
+            return corosync.device_host(first)[0]
         except SiteError:
             return ""
 
@@ -142,7 +143,7 @@ class StorageCut(Fault):
     def _reached(self, observer: Observer) -> Iterable[str]:
         for name in self.nodes:
             for server, port in self.servers:
-                if storages.reaches(observer.site.nodes[name], server, port, observer.site.clock.deadline(READ)):
+                if storages.reaches(observer.site.nodes[name], server, port):
                     yield name
 
 

@@ -20,7 +20,7 @@ from pytest_pveha.handles import corosync
 from pytest_pveha.handles.rack_operator import RackOperator
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.operator import LOOK, NOBODY, ask_operator
 
 DOWN, UP = "down", "up"
@@ -91,13 +91,13 @@ class SwitchPulled(Fault):
 
     def _way_in_stays(self, observer: Observer) -> None:
         """Raise PreflightRefused if we reach a node over this switch alone."""
-        layout, deadline = observer.site.layout, observer.site.clock.deadline
-        ring = observer.site.cluster.ring_addresses(deadline(READ))
+        layout = observer.site.layout
+        ring = observer.site.cluster.ring_addresses()
         gone = layout.on_switch(self.switch)
         inside = {name: ip_network(layout.cidrs[name]) for name in gone if name in layout.cidrs}
         for name in self.nodes:
             try:
-                at = observer.site.nodes[name].way(deadline(READ)).at
+                at = observer.site.nodes[name].way().at
             except SiteError as error:
                 raise PreflightRefused(f"over which switch we reach {name} cannot be told: {error}") from error
             over = [f"link {link}" for link in self.links if ring.get(name, ())[link : link + 1] == (at,)]
@@ -223,13 +223,13 @@ class SwitchPulled(Fault):
 
     def _links(self, observer: Observer, name: str) -> dict[int, dict[int, bool]]:
         """Return the node's links. Raises SiteError if one of the cluster's links is missing."""
-        links = corosync.links(observer.site.nodes[name], observer.site.clock.deadline(READ))
+        links = corosync.links(observer.site.nodes[name])
         if missing := {*self.links, *self.others} - links.keys():
             raise SiteError(f"{name} tells of no link {min(missing)}")
         return links
 
     def _voted(self, observer: Observer, name: str) -> bool:
-        state = corosync.device_state(observer.site.nodes[name], observer.site.clock.deadline(READ))
+        state = corosync.device_state(observer.site.nodes[name])
         return state == "Connected"
 
     def _step(self, word: str) -> str:
@@ -254,7 +254,7 @@ def switch_pulled(faults: Faults, switch: str, *, at_most: str = "20 min") -> Br
     """
     site = faults.run.site
     gone, operator = site.layout.on_switch(switch), site.switch_operators.get(switch)
-    every = range(len(next(iter(site.cluster.ring_addresses(site.clock.deadline(READ)).values()), ())))
+    every = range(len(next(iter(site.cluster.ring_addresses().values()), ())))
     links = links_of(gone)
     pulled = SwitchPulled(
         switch,

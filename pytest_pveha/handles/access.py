@@ -21,7 +21,7 @@ HOW = "add that to a role that the token and its user have there: `pveum role mo
 """Don't tell users to add a new role on that path: it would replace everything that the token has there from above."""
 
 
-def privileges(api: PveApi, path: str, deadline: Deadline) -> dict[str, bool]:
+def privileges(api: PveApi, path: str, deadline: Deadline | None = None) -> dict[str, bool]:
     """Return the token's privileges on that path, each with whether it also holds on the paths below.
 
     PVE lists only privileges that the token has. A query of the whole tree would omit paths without any privilege.

@@ -64,7 +64,7 @@ class Inside(Protocol):
     node: str
     """The node that is asked. The guest must be there."""
 
-    def ping(self, deadline: Deadline) -> None:
+    def ping(self, deadline: Deadline | None = None) -> None:
         """Return if the guest answers; raise AgentAway if not."""
 
     def run(self, deadline: Deadline, *words: str, input: str = "", reads: bool = False) -> ProgramResult:
@@ -79,7 +79,7 @@ class Inside(Protocol):
             AuthRefused: the token lacks VM.GuestAgent.Unrestricted (VM.Monitor before PVE 9) on that guest.
         """
 
-    def read(self, path: str, deadline: Deadline) -> bytes:
+    def read(self, path: str, deadline: Deadline | None = None) -> bytes:
         """Return that file of the guest. ProtocolError if it is unreadable or larger than 16 MiB."""
 
     def write(self, path: str, content: bytes, deadline: Deadline) -> None:
@@ -103,26 +103,26 @@ class Agent:
         self.node = node
         self._api = api
 
-    def ping(self, deadline: Deadline) -> None:
+    def ping(self, deadline: Deadline | None = None) -> None:
         self._query("ping", deadline)
 
-    def time(self, deadline: Deadline) -> tuple[int, Instant, Instant]:
+    def time(self, deadline: Deadline | None = None) -> tuple[int, Instant, Instant]:
         """Return the guest's wall clock (ns since 1970), and the moments by our clock between which it was read."""
         reply = self._get("get-time", deadline)
         body = an_object(reply.value, f"GET {self._path('get-time')}")
         return body.count("result"), reply.asked_at, reply.answered_at
 
-    def host_name(self, deadline: Deadline) -> str:
+    def host_name(self, deadline: Deadline | None = None) -> str:
         """Return the guest's host name."""
         where = self._path("get-host-name")
         return an_object(self._get("get-host-name", deadline).value, f"GET {where}").part("result").word("host-name")
 
-    def system(self, deadline: Deadline) -> str:
+    def system(self, deadline: Deadline | None = None) -> str:
         """Return the guest's operating system, such as ``Debian GNU/Linux 12 (bookworm)``."""
         body = an_object(self._get("get-osinfo", deadline).value, f"GET {self._path('get-osinfo')}").part("result")
         return body.word("pretty-name", body.word("id", "unknown"))
 
-    def frozen(self, deadline: Deadline) -> bool:
+    def frozen(self, deadline: Deadline | None = None) -> bool:
         """Return whether the guest's file systems are frozen, as they are briefly during a backup."""
         body = an_object(self._query("fsfreeze-status", deadline).value, f"POST {self._path('fsfreeze-status')}")
         return body.word("result") == "frozen"
@@ -161,7 +161,7 @@ class Agent:
             clock.sleep_until(min(deadline.mono, clock.now().mono + round(ASK_AGAIN * SECOND)))
         return ProgramResult(*result, asked, clock.now())
 
-    def read(self, path: str, deadline: Deadline) -> bytes:
+    def read(self, path: str, deadline: Deadline | None = None) -> bytes:
         """Return that file.
 
         The API returns each byte as the character of that number (Perl's strings), but may decode bytes that are UTF-8.
@@ -192,13 +192,13 @@ class Agent:
     def _path(self, *below: str) -> str:
         return api_path("nodes", self.node, "qemu", GuestId.of(self.sid).number, "agent", *below)
 
-    def _get(self, what: str, deadline: Deadline, **params: Any) -> Reply:
+    def _get(self, what: str, deadline: Deadline | None, **params: Any) -> Reply:
         try:
             return self._api.get(self._path(what), deadline=deadline, **params)
         except ProtocolError as error:
             raise _meant(error) from None
 
-    def _query(self, what: str, deadline: Deadline, **params: Any) -> Reply:
+    def _query(self, what: str, deadline: Deadline | None, **params: Any) -> Reply:
         try:
             return self._api.query(self._path(what), deadline=deadline, **params)
         except ProtocolError as error:
@@ -230,7 +230,7 @@ class Container:
         self._unanswered = False
         """Whether the last ping may still be on the node. No signal ends one that waits for a hung disk."""
 
-    def ping(self, deadline: Deadline) -> None:
+    def ping(self, deadline: Deadline | None = None) -> None:
         words = self._attached("true")
         if self._unanswered and self._still_runs(words, deadline):
             raise AgentAway(f"{self.sid}: the last `true` still hangs in it")
@@ -243,7 +243,7 @@ class Container:
         if (ran := self._result(result)).status != 0:
             raise AgentAway(f"{self.sid}: `true` ended with status {ran.status} in it: {ran.err.strip()[:200]}")
 
-    def run(self, deadline: Deadline, *words: str, input: str = "", reads: bool = False) -> ProgramResult:
+    def run(self, deadline: Deadline | None = None, *words: str, input: str = "", reads: bool = False) -> ProgramResult:
         line = quote(*killed_after(deadline), *self._attached(*words))
         ssh = self._nodes[self.node].ssh
         return self._result(ssh.run(line, deadline=deadline, acts=not reads, input=input.encode()))
@@ -251,7 +251,7 @@ class Container:
     def _attached(self, *words: str) -> tuple[str, ...]:
         return "lxc-attach", "-n", GuestId.of(self.sid).number, "--keep-env", "--", *words
 
-    def _still_runs(self, words: tuple[str, ...], deadline: Deadline) -> bool:
+    def _still_runs(self, words: tuple[str, ...], deadline: Deadline | None) -> bool:
         line = quote("pgrep", "-f", f"^{' '.join(words)}$")
         return self._nodes[self.node].ssh.run(line, deadline=deadline, reads=True).exit_status == 0
 
@@ -261,7 +261,7 @@ class Container:
             raise AgentAway(f"node {self.node}: {self.sid} is not running there")
         return ProgramResult(result.exit_status, out, err, result.asked_at, result.answered_at)
 
-    def read(self, path: str, deadline: Deadline) -> bytes:
+    def read(self, path: str, deadline: Deadline | None = None) -> bytes:
         text = self._good(self.run(deadline, "base64", path), f"{path} cannot be read")
         try:
             return base64.b64decode("".join(text.split()), validate=True)

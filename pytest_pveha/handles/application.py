@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from pytest_pveha.clock import Clock, Deadline
+from pytest_pveha.clock import READ, Clock, Deadline
 from pytest_pveha.errors import ProtocolError, SiteError, TimedOut, Unreachable
 from pytest_pveha.handles.port_probe import OURS
 from pytest_pveha.wire.name_lookup import known
@@ -33,11 +33,11 @@ class Page:
         """Return host and port of the page's server."""
         return server(self.url)
 
-    def status(self, clock: Clock, deadline: Deadline) -> int:
+    def status(self, clock: Clock, deadline: Deadline | None = None) -> int:
         """Return the page's present HTTP status. Raises what ``get`` does."""
         return self.get(clock, deadline, with_body=False).status
 
-    def get(self, clock: Clock, deadline: Deadline, *, with_body: bool = True) -> WebPage:
+    def get(self, clock: Clock, deadline: Deadline | None = None, *, with_body: bool = True) -> WebPage:
         """Return the page as it is now.
 
         Raises:
@@ -49,7 +49,9 @@ class Page:
         if not known(host, port):
             raise SiteError(f"no address of {host} yet")
         try:
-            return get_page(self.url, clock, deadline, with_body=with_body, at=self.moved.get(host, ""))
+            return get_page(
+                self.url, clock, deadline or clock.deadline(READ), with_body=with_body, at=self.moved.get(host, "")
+            )
         except OSError as error:
             if error.errno in OURS:
                 raise SiteError(f"this machine: {reason(error)}") from None
@@ -64,10 +66,10 @@ class Host:
     moved: Mapping[str, str] = field(default_factory=dict, compare=False, repr=False)
     """Its guest's ``moved``."""
 
-    def echoes(self, clock: Clock, deadline: Deadline) -> bool:
+    def echoes(self, clock: Clock, deadline: Deadline | None = None) -> bool:
         """Return whether it answered a ping now; SiteError if this machine can't send one."""
         try:
-            return pinged(self.moved.get(self.address, self.address), clock, deadline)
+            return pinged(self.moved.get(self.address, self.address), clock, deadline or clock.deadline(READ))
         except TimedOut:
             return False
         except ProtocolError as error:

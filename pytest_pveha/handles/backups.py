@@ -84,7 +84,7 @@ class Backups:
         self.block = block
         """The inventory's block ``backup``."""
 
-    def every(self, node: str, deadline: Deadline) -> tuple[Backup, ...]:
+    def every(self, node: str, deadline: Deadline | None = None) -> tuple[Backup, ...]:
         """Return the finished backups of all guests that our token may see, as that node lists them, newest first.
 
         A guest without a backup here has none only if ``hidden`` doesn't list it.
@@ -95,14 +95,14 @@ class Backups:
         backups = [_backup(row, match) for row, match in named if match and row.count("size") != _UNFINISHED]
         return tuple(sorted(backups, key=lambda backup: (-backup.taken, backup.volume)))
 
-    def of(self, sid: str, node: str, deadline: Deadline) -> tuple[Backup, ...]:
+    def of(self, sid: str, node: str, deadline: Deadline | None = None) -> tuple[Backup, ...]:
         """Return that guest's backups, newest first. AuthRefused if our token may not see them."""
         backups = tuple(backup for backup in self.every(node, deadline) if backup.sid == sid)
         if not backups and (hidden := self.hidden([sid], deadline)):
             raise AuthRefused(unseen(hidden))
         return backups
 
-    def hidden(self, sids: Iterable[str], deadline: Deadline) -> dict[str, frozenset[access.Right]]:
+    def hidden(self, sids: Iterable[str], deadline: Deadline | None = None) -> dict[str, frozenset[access.Right]]:
         """Return the guests whose backups our token may not see, each with the missing rights."""
         here = f"/storage/{self.block.storage}"
         guests = list(sids)
@@ -119,11 +119,11 @@ class Backups:
                 hidden[sid] = frozenset(lacks)
         return hidden
 
-    def settings(self, backup: Backup, node: str, deadline: Deadline) -> dict[str, str]:
+    def settings(self, backup: Backup, node: str, deadline: Deadline | None = None) -> dict[str, str]:
         """Return the guest's configuration in the backup, without its snapshots."""
         return self.contents(backup, node, deadline).settings
 
-    def contents(self, backup: Backup, node: str, deadline: Deadline) -> Contents:
+    def contents(self, backup: Backup, node: str, deadline: Deadline | None = None) -> Contents:
         """Return the guest's configuration in the backup, and which of its drives were saved."""
         path = api_path("nodes", node, "vzdump", "extractconfig")
         text = self._api.get(path, deadline=deadline, volume=backup.volume).value
@@ -137,7 +137,7 @@ class Backups:
                 settings[match["key"]] = match["value"]
         return Contents(settings, frozenset(hint["key"] for hint in map(_SAVED.fullmatch, text.splitlines()) if hint))
 
-    def key_on(self, node: Node, deadline: Deadline) -> bool:
+    def key_on(self, node: Node, deadline: Deadline | None = None) -> bool:
         """Return whether that node has the key of encrypted backups (PBSPlugin in pve-storage), without reading it."""
         try:
             node.command(deadline, "stat", "-c", "%s", f"{KEYS}/{self.block.storage}.enc")
@@ -147,7 +147,7 @@ class Backups:
             raise
         return True
 
-    def storage(self, deadline: Deadline) -> dict[str, str]:
+    def storage(self, deadline: Deadline | None = None) -> dict[str, str]:
         """Return the configuration of the backups' storage: ``type``, ``server``, ``datastore`` and so on."""
         path = "/storage"
         rows = some_rows(self._api.get(path, deadline=deadline).value, f"GET {path}")
@@ -156,19 +156,19 @@ class Backups:
             raise ProtocolError(f"GET {path}: no storage {self.block.storage!r} is listed; may our token see it?")
         return {key: str(value) for key, value in matches[0].values.items() if isinstance(value, str | int)}
 
-    def shared(self, deadline: Deadline) -> bool:
+    def shared(self, deadline: Deadline | None = None) -> bool:
         """Return whether all nodes see the same backups. Otherwise each node has those that it made."""
         rows = some_rows(self._api.get("/storage", deadline=deadline).value, "GET /storage")
         mine = [row for row in rows if row.values.get("storage") == self.block.storage]
         return all(row.word("type") == "pbs" or row.truth("shared", False) for row in mine)
 
-    def room(self, storage: str, node: str, deadline: Deadline) -> StorageUsage:
+    def room(self, storage: str, node: str, deadline: Deadline | None = None) -> StorageUsage:
         """Return the size and use of that storage."""
         path = api_path("nodes", node, "storage", storage, "status")
         body = an_object(self._api.get(path, deadline=deadline).value, f"GET {path}")
         return StorageUsage(body.truth("active", False), body.count("total", 0), body.count("used", 0))
 
-    def disks(self, storage: str, sid: str, node: str, deadline: Deadline) -> Mapping[str, int]:
+    def disks(self, storage: str, sid: str, node: str, deadline: Deadline | None = None) -> Mapping[str, int]:
         """Return that guest's volumes on that storage, each with its size in bytes, whatever the guest's configuration
         says.
 
@@ -182,7 +182,7 @@ class Backups:
             self._must_list(storage, f"/vms/{number}", deadline)
         return sizes
 
-    def _must_list(self, storage: str, guest: str, deadline: Deadline) -> None:
+    def _must_list(self, storage: str, guest: str, deadline: Deadline | None) -> None:
         """Raise AuthRefused unless our token may see that guest's disks there."""
         here = f"/storage/{storage}"
         held = access.privileges(self._api, here, deadline)

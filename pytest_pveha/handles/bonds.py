@@ -87,18 +87,18 @@ class Bond:
         return "" if member.agreed else "a partner that does not let it carry"
 
 
-def bonds(node: Node, deadline: Deadline) -> tuple[Bond, ...]:
+def bonds(node: Node, deadline: Deadline | None = None) -> tuple[Bond, ...]:
     """Return the node's bonds by name; empty if it has none."""
     names = bond_names(node.name, node.command(deadline, "ip", "-j", "-d", "link", "show"))
     return tuple(bond(node, name, deadline) for name in names)
 
 
-def cards(node: Node, deadline: Deadline) -> tuple[Card, ...]:
+def cards(node: Node, deadline: Deadline | None = None) -> tuple[Card, ...]:
     """Return every member of every bond of the node."""
     return tuple(Card(bond.name, member.name) for bond in bonds(node, deadline) for member in bond.members)
 
 
-def bond(node: Node, name: str, deadline: Deadline) -> Bond:
+def bond(node: Node, name: str, deadline: Deadline | None = None) -> Bond:
     """Return that bond's present state."""
     if not _NAME.fullmatch(name):
         raise ProtocolError(f"node {node.name}: a bond is called {name[:60]!r}")

@@ -42,7 +42,7 @@ _PINNED = whatever_printed("cat", _NEXT, _PIN)
 _ADJUSTED = whatever_printed("cat", "/etc/adjtime")
 
 
-def pending(node: Node, deadline: Deadline) -> tuple[bool, list[str]]:
+def pending(node: Node, deadline: Deadline | None = None) -> tuple[bool, list[str]]:
     """Return what waits for the next boot.
 
     That is whether a network change from the web interface was never applied, and the mount points that the boot

@@ -324,7 +324,7 @@ class Cluster:
         """Return the nodes that are asked only if named, for any reason."""
         return self._api.shunned
 
-    def membership(self, deadline: Deadline, at: str | None = None) -> Membership:
+    def membership(self, deadline: Deadline | None = None, at: str | None = None) -> Membership:
         """Return quorum and members as the endpoint ``at``, or the first that answers, sees them.
 
         Raises:
@@ -351,13 +351,13 @@ class Cluster:
         local = here[0] if len(here) == 1 else ""
         return Membership(clusters[0].word("name"), clusters[0].truth("quorate"), online, _asked(reply), local)
 
-    def addresses(self, deadline: Deadline) -> dict[str, str]:
+    def addresses(self, deadline: Deadline | None = None) -> dict[str, str]:
         """Return the nodes' addresses for everything but corosync: what each node's name resolves to there (pmxcfs)."""
         path = "/cluster/status"
         rows = [row for row in self._rows(path, deadline) if row.values.get("type") == "node" and row.values.get("ip")]
         return once(((row.name("name"), row.word("ip")) for row in rows), f"GET {path}")
 
-    def manager(self, deadline: Deadline, at: str | None = None) -> Manager:
+    def manager(self, deadline: Deadline | None = None, at: str | None = None) -> Manager:
         """Return the HA manager's status."""
         path = "/cluster/ha/status/manager_status"
         reply = self._api.get(path, deadline=deadline, at=at)
@@ -390,11 +390,11 @@ class Cluster:
             disarmed=bool(status.values.get("disarm")),
         )
 
-    def leading(self, deadline: Deadline) -> Manager:
+    def leading(self, deadline: Deadline | None = None) -> Manager:
         """Return the HA manager's status, for choosing nodes by it; ``NOBODY`` on a site without an HA manager."""
         return self.manager(deadline)
 
-    def guests(self, deadline: Deadline) -> dict[str, GuestRow]:
+    def guests(self, deadline: Deadline | None = None) -> dict[str, GuestRow]:
         """Return all guests of the cluster, with and without HA, by service id (``vm:101``)."""
         path = "/cluster/resources"
         rows = self._rows(path, deadline, type="vm")
@@ -408,13 +408,13 @@ class Cluster:
             f"GET {path}",
         )
 
-    def guest_status(self, sid: str, node: str, deadline: Deadline) -> str:
+    def guest_status(self, sid: str, node: str, deadline: Deadline | None = None) -> str:
         """Return ``running``, ``stopped``, ``paused`` or ``io-error``, as the guest's own node sees it now."""
         status = self._object(_guest_path(sid, node, "status", "current"), deadline)
         qemu_state = status.word("qmpstatus", "")
         return qemu_state if qemu_state in ("paused", "io-error") else status.word("status")
 
-    def ha_rules(self, deadline: Deadline) -> Rules:
+    def ha_rules(self, deadline: Deadline | None = None) -> Rules:
         """Return HA's configured rules (PVE 9), groups (before PVE 9) and resources."""
         rules = self._version_has("/cluster/ha/rules", deadline)
         groups = self._version_has("/cluster/ha/groups", deadline)
@@ -427,7 +427,7 @@ class Cluster:
             frozenset(self.membership(deadline).online if any(map(avoids, settings.values())) else ()),
         )
 
-    def wanted(self, deadline: Deadline) -> dict[str, str]:
+    def wanted(self, deadline: Deadline | None = None) -> dict[str, str]:
         """Return the configured state of each HA resource: ``started``, ``stopped``, ``disabled`` or ``ignored``.
 
         The HA manager adds a new resource in its next round, and never lists one that is ``ignored`` (pve-ha-manager
@@ -438,7 +438,7 @@ class Cluster:
         states = once(((row.word("sid"), row.word("state", "started")) for row in rows), f"GET {path}")
         return {sid: "started" if state == "enabled" else state for sid, state in states.items()}
 
-    def _version_has(self, path: str, deadline: Deadline) -> list[JsonObject] | None:
+    def _version_has(self, path: str, deadline: Deadline | None) -> list[JsonObject] | None:
         try:
             return self._rows(path, deadline)
         except ProtocolError as error:
@@ -446,7 +446,7 @@ class Cluster:
                 return None
             raise
 
-    def options(self, deadline: Deadline, *names: str) -> dict[str, str | dict[str, str]]:
+    def options(self, deadline: Deadline | None = None, *names: str) -> dict[str, str | dict[str, str]]:
         """Return these datacenter options, each as a text or as its parts, without those that aren't set.
 
         Without the privilege Sys.Audit, PVE omits most of them.
@@ -458,14 +458,14 @@ class Cluster:
             if options.values.get(name) is not None
         }
 
-    def ha_options(self, deadline: Deadline) -> dict[str, str]:
+    def ha_options(self, deadline: Deadline | None = None) -> dict[str, str]:
         """Return the parts of the datacenter option ``ha``, with the default of ``shutdown_policy`` if it isn't set."""
         parts = self.options(deadline, "ha").get("ha", {})
         if not isinstance(parts, dict):
             raise ProtocolError(f"GET /cluster/options: ha is {parts[:60]!r}, expected an object")
         return {"shutdown_policy": "conditional", **parts}
 
-    def max_workers(self, deadline: Deadline) -> int:
+    def max_workers(self, deadline: Deadline | None = None) -> int:
         """Return how many guests an LRM starts or migrates at a time (datacenter.cfg(5): default 4).
 
         Raises:
@@ -476,7 +476,7 @@ class Cluster:
             raise ProtocolError(f"GET /cluster/options: max_workers is {workers!r}, expected a number")
         return int(workers)
 
-    def memory(self, deadline: Deadline) -> dict[str, tuple[int, int]]:
+    def memory(self, deadline: Deadline | None = None) -> dict[str, tuple[int, int]]:
         """Return total and used bytes of every online node."""
         path = "/cluster/resources"
         rows = self._rows(path, deadline, type="node")
@@ -489,12 +489,12 @@ class Cluster:
             f"GET {path}",
         )
 
-    def memory_reserve(self, node: str, deadline: Deadline) -> tuple[int, int]:
+    def memory_reserve(self, node: str, deadline: Deadline | None = None) -> tuple[int, int]:
         """Return the bytes of that node's swap, and the bytes that KSM saves there by merging equal pages."""
         status = self._object(api_path("nodes", node, "status"), deadline)
         return status.part("swap", needed=True).count("total"), status.part("ksm", needed=True).count("shared")
 
-    def processors(self, deadline: Deadline) -> dict[str, int]:
+    def processors(self, deadline: Deadline | None = None) -> dict[str, int]:
         """Return the processor count of every node by name, and of every guest by service id.
 
         A container with a CPU limit and no cores may have half a processor, which counts as one (pve-container,
@@ -511,12 +511,12 @@ class Cluster:
                 processors[str(GuestId(kinds[str(kind)], str(row.count("vmid"))))] = ceil(row.number("maxcpu"))
         return processors
 
-    def processor(self, node: str, deadline: Deadline) -> tuple[int, frozenset[str]]:
+    def processor(self, node: str, deadline: Deadline | None = None) -> tuple[int, frozenset[str]]:
         """Return that node's processor count, and the processors' features by the kernel's names."""
         processor = self._object(api_path("nodes", node, "status"), deadline).part("cpuinfo", needed=True)
         return processor.count("cpus"), frozenset(processor.word("flags").split())
 
-    def mapped(self, kind: str, deadline: Deadline) -> dict[str, frozenset[str]]:
+    def mapped(self, kind: str, deadline: Deadline | None = None) -> dict[str, frozenset[str]]:
         """Return the nodes that each mapping of that kind (``pci``, ``usb`` or ``dir``) has an entry for.
 
         Without the privilege Mapping.Audit, PVE lists none.
@@ -525,7 +525,7 @@ class Cluster:
         rows = self._rows(path, deadline)
         return once(((row.word("id"), frozenset(_NODE.findall(str(row.values.get("map"))))) for row in rows), path)
 
-    def broken_mappings(self, kind: str, node: str, deadline: Deadline) -> frozenset[str]:
+    def broken_mappings(self, kind: str, node: str, deadline: Deadline | None = None) -> frozenset[str]:
         """Return the mappings of that kind whose device isn't on that node as configured.
 
         PVE doesn't start a guest with such a mapping. The key is ``checks``, for USB ``errors`` (pve-manager 9.2,
@@ -539,23 +539,23 @@ class Cluster:
             if key in row.values and any(problem.word("severity") == "error" for problem in row.rows(key))
         )
 
-    def machines(self, node: str, deadline: Deadline) -> frozenset[str]:
+    def machines(self, node: str, deadline: Deadline | None = None) -> frozenset[str]:
         """Return the machine types of that node's QEMU that have a version, such as ``pc-q35-9.2+pve1``."""
         rows = self._rows(api_path("nodes", node, "capabilities", "qemu", "machines"), deadline)
         return frozenset(row.word("id") for row in rows)
 
-    def votes(self, deadline: Deadline) -> dict[str, int]:
+    def votes(self, deadline: Deadline | None = None) -> dict[str, int]:
         """Return each node's configured votes. PVE writes them as text."""
         path = "/cluster/config/nodes"
         rows = self._rows(path, deadline)
         return once(((_named(row), row.count("quorum_votes", 1)) for row in rows), f"GET {path}")
 
-    def node_ids(self, deadline: Deadline) -> dict[str, int]:
+    def node_ids(self, deadline: Deadline | None = None) -> dict[str, int]:
         """Return each node's corosync id. PVE writes them as text."""
         path = "/cluster/config/nodes"
         return once(((_named(row), row.count("nodeid", 0)) for row in self._rows(path, deadline)), f"GET {path}")
 
-    def ring_addresses(self, deadline: Deadline) -> dict[str, tuple[str, ...]]:
+    def ring_addresses(self, deadline: Deadline | None = None) -> dict[str, tuple[str, ...]]:
         """Return each node's addresses on the corosync links, in the order of the links.
 
         Names are resolved on the nodes. A name with no address, or with several, is returned as it is.
@@ -563,7 +563,7 @@ class Cluster:
         path = "/cluster/config/nodes"
         return once(((_named(row), self._links(row, deadline)) for row in self._rows(path, deadline)), f"GET {path}")
 
-    def _links(self, row: JsonObject, deadline: Deadline) -> tuple[str, ...]:
+    def _links(self, row: JsonObject, deadline: Deadline | None) -> tuple[str, ...]:
         """Return the addresses in a node's row of corosync's list. They are remembered: a node may be down later."""
         hosts = [row.word(key) for key in sorted(row.values) if _RING.fullmatch(key)]
         for host in hosts:
@@ -571,14 +571,14 @@ class Cluster:
                 self._resolved[host] = found
         return tuple(self._resolved.get(host, host) for host in hosts)
 
-    def totem(self, deadline: Deadline, nodes: int) -> Totem:
+    def totem(self, deadline: Deadline | None, nodes: int) -> Totem:
         """Return the token timeout: token + (nodes − 2) × token_coefficient from three nodes on, corosync.conf(5)."""
         body = self._object("/cluster/config/totem", deadline)
         token, coefficient = body.count("token", 3000), body.count("token_coefficient", 650)
         consensus = body.count("consensus", 0) / 1000 or None
         return Totem((token + max(0, nodes - 2) * coefficient) / 1000, consensus)
 
-    def preferred_link(self, deadline: Deadline) -> int:
+    def preferred_link(self, deadline: Deadline | None = None) -> int:
         """Return the place in ``ring_addresses`` of the link that corosync uses while all are up.
 
         That is the first link of the highest ``knet_link_priority`` (corosync.conf(5), link_mode passive).
@@ -587,7 +587,7 @@ class Cluster:
         priorities = [link.count("knet_link_priority", 1) for _, link in links]
         return priorities.index(max(priorities)) if priorities else 0
 
-    def armed(self, deadline: Deadline) -> bool | None:
+    def armed(self, deadline: Deadline | None = None) -> bool | None:
         """Return whether HA may fence; None if the answer is missing where it is expected.
 
         Before pve-ha-manager 5.1.3 HA can't be disarmed, and PVE doesn't report it. Since then each LRM's line also
@@ -604,11 +604,11 @@ class Cluster:
         lrms = [row.word("status") for row in rows if row.values.get("type") == "lrm"]
         return True if lrms and not any("watchdog" in status for status in lrms) else None
 
-    def qdevice_connected(self, deadline: Deadline) -> bool:
+    def qdevice_connected(self, deadline: Deadline | None = None) -> bool:
         """Return whether the quorum device votes, as the answering node sees it."""
         return self._object("/cluster/config/qdevice", deadline).word("State", "") == "Connected"
 
-    def running_tasks(self, deadline: Deadline) -> tuple[RunningTask, ...]:
+    def running_tasks(self, deadline: Deadline | None = None) -> tuple[RunningTask, ...]:
         """Return the unfinished tasks of all nodes."""
         return tuple(
             RunningTask(row.word("type"), row.word("id", ""), row.name("node"))
@@ -616,7 +616,7 @@ class Cluster:
             if not row.count("endtime", 0)
         )
 
-    def backup_jobs(self, deadline: Deadline) -> tuple[BackupJob, ...]:
+    def backup_jobs(self, deadline: Deadline | None = None) -> tuple[BackupJob, ...]:
         """Return the backup jobs that are switched on and have a next run (pve-manager, PVE/API2/Backup.pm)."""
         return tuple(
             BackupJob(row.word("id"), row.number("next-run"))
@@ -624,7 +624,7 @@ class Cluster:
             if row.truth("enabled", True) and row.values.get("next-run") is not None
         )
 
-    def recent_tasks(self, since: float, deadline: Deadline) -> tuple[RecentTask, ...]:
+    def recent_tasks(self, since: float, deadline: Deadline | None = None) -> tuple[RecentTask, ...]:
         """Return the recent tasks of all nodes that still ran at that time (epoch s) or began later."""
         return tuple(
             RecentTask(
@@ -656,21 +656,21 @@ class Cluster:
                     identities[(match[1] if match.groups() else match[0]).lower()] = sid
         return identities
 
-    def guest_addresses(self, sid: str, node: str, deadline: Deadline) -> frozenset[str]:
+    def guest_addresses(self, sid: str, node: str, deadline: Deadline | None = None) -> frozenset[str]:
         """Return the MAC and IP addresses in the configuration of a guest of that node."""
         config = self._object(_guest_path(sid, node, "config"), deadline)
         return services.configured(config.texts(without=("lxc", "pending")))
 
-    def reported_addresses(self, sid: str, node: str, deadline: Deadline) -> frozenset[str]:
+    def reported_addresses(self, sid: str, node: str, deadline: Deadline | None = None) -> frozenset[str]:
         """Return the IP addresses that a running guest has. Asks a VM's agent; SiteError if that doesn't answer."""
         return services.reported(self._api.get(_cards_path(sid, node), deadline=deadline).value)
 
-    def cards(self, sid: str, node: str, deadline: Deadline) -> services.Cards:
+    def cards(self, sid: str, node: str, deadline: Deadline | None = None) -> services.Cards:
         """Return the network cards of a running guest. Asks a VM's agent; SiteError if that doesn't answer."""
         path = _cards_path(sid, node)
         return services.cards(self._api.get(path, deadline=deadline).value, f"GET {path}")
 
-    def failed_requests(self, sid: str, node: str, deadline: Deadline) -> int:
+    def failed_requests(self, sid: str, node: str, deadline: Deadline | None = None) -> int:
         """Return how many requests to a VM's disks have failed since its QEMU started, by QEMU's own count.
 
         ``blockstat`` is QMP's query-blockstats; the guest got an error for each of these (qemu-server, vmstatus).
@@ -681,22 +681,22 @@ class Cluster:
             raise ProtocolError(f"{status.where}: no blockstat, so the failed requests of {sid} are unknown")
         return vm_counts.failed_requests(status)
 
-    def vm_counts(self, node: str, deadline: Deadline) -> dict[str, vm_counts.Counts]:
+    def vm_counts(self, node: str, deadline: Deadline | None = None) -> dict[str, vm_counts.Counts]:
         """Return what the QEMU of each VM on that node counts."""
         rows = self._rows(api_path("nodes", node, "qemu"), deadline, full="1")
         return {str(GuestId.vm(row.count("vmid"))): vm_counts.counts(row) for row in rows if "uptime" in row.values}
 
-    def hardware(self, sid: str, node: str, deadline: Deadline) -> Hardware:
+    def hardware(self, sid: str, node: str, deadline: Deadline | None = None) -> Hardware:
         """Return the disks, media and devices of a guest whose configuration is on that node."""
         config = self._object(_guest_path(sid, node, "config"), deadline)
         return hardware(config.texts(without=("lxc", "pending")), config.pairs("lxc"))
 
-    def pending(self, sid: str, node: str, deadline: Deadline) -> tuple[str, ...]:
+    def pending(self, sid: str, node: str, deadline: Deadline | None = None) -> tuple[str, ...]:
         """Return the settings of a guest that its next start changes or deletes (pve-guest-common, GuestHelpers.pm)."""
         rows = self._rows(_guest_path(sid, node, "pending"), deadline)
         return tuple(sorted(row.word("key") for row in rows if "pending" in row.values or row.count("delete", 0)))
 
-    def privileges(self, path: str, deadline: Deadline) -> dict[str, bool]:
+    def privileges(self, path: str, deadline: Deadline | None = None) -> dict[str, bool]:
         """Return our token's privileges on that path, each with whether it also holds on the paths below."""
         return access.privileges(self._api, path, deadline)
 
@@ -733,10 +733,10 @@ class Cluster:
             raise ProtocolError(f"POST {path}: expected the id of a task, got {kind(task)}; whether it runs is unknown")
         return task
 
-    def _rows(self, path: str, deadline: Deadline, **params: str) -> list[JsonObject]:
+    def _rows(self, path: str, deadline: Deadline | None, **params: str) -> list[JsonObject]:
         return some_rows(self._api.get(path, deadline=deadline, **params).value, f"GET {path}")
 
-    def _object(self, path: str, deadline: Deadline) -> JsonObject:
+    def _object(self, path: str, deadline: Deadline | None) -> JsonObject:
         return an_object(self._api.get(path, deadline=deadline).value, f"GET {path}")
 
 

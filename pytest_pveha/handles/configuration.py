@@ -82,7 +82,7 @@ _LOGGED = re.compile(rf"^([0-9.]+) \S+ qm(?:\[[0-9]+\])?: <(\S+)> {_SET.pattern}
 
 
 def read(
-    node: Node, deadline: Deadline, *, proxmox: bool, files: bool
+    node: Node, deadline: Deadline | None = None, *, proxmox: bool, files: bool
 ) -> tuple[dict[str, str] | None, dict[str, dict[str, str]] | None]:
     """Return the state of the node's items, and if asked for, the cluster's files, in one request.
 

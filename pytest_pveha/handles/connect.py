@@ -49,7 +49,7 @@ def connect(inventory: InventoryFile, clock: Clock) -> Site:
         name=inventory.name,
         simulated=inventory.simulated,
         clock=clock,
-        cluster=BareCluster(nodes, api) if isinstance(api, NoApi) else Cluster(api, nodes),
+        cluster=BareCluster(nodes, api, clock) if isinstance(api, NoApi) else Cluster(api, nodes),
         ceph=Ceph(api),
         nodes=nodes,
         inside=lambda sid, node: inside(sid, node, api, nodes),

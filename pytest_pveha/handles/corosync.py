@@ -120,7 +120,7 @@ class Ring:
         return seconds <= self.undone_by
 
 
-def ring(cluster: Cluster, deadline: Deadline, *, device: bool = False) -> Ring:
+def ring(cluster: Cluster, deadline: Deadline | None = None, *, device: bool = False) -> Ring:
     """Return the times of the cluster's membership, from its configuration and the number of its nodes."""
     return Ring.of(cluster.totem(deadline, len(cluster.votes(deadline))), device=device)
 
@@ -139,7 +139,7 @@ class Quorum:
     """The quorum device's votes; None if no device is listed."""
 
 
-def quorum(node: Node, deadline: Deadline) -> Quorum:
+def quorum(node: Node, deadline: Deadline | None = None) -> Quorum:
     """Return what the node's own corosync counts. ProtocolError if corosync isn't running."""
     return node.ask(deadline, QUORUM)
 
@@ -167,7 +167,7 @@ QUORUM: Reading[Quorum] = Reading(lambda seconds: quote("timeout", seconds, "cor
 """The command's exit status is 2 without quorum."""
 
 
-def links(node: Node, deadline: Deadline) -> dict[int, dict[int, bool]]:
+def links(node: Node, deadline: Deadline | None = None) -> dict[int, dict[int, bool]]:
     """Return, for each corosync link by number, whether it reaches each other node (by id).
 
     ProtocolError if corosync isn't running, or doesn't report each node.
@@ -215,7 +215,7 @@ def _instead(text: str) -> str:
     return f" ({' '.join(text.split())[:200] or 'no output'}); type there: systemctl status corosync"
 
 
-def times(node: Node, deadline: Deadline) -> tuple[float, float]:
+def times(node: Node, deadline: Deadline | None = None) -> tuple[float, float]:
     """Return token and consensus in seconds that the node's corosync uses now, not its files' (cmap_keys(7))."""
     text = node.command(deadline, *ending_by(deadline), "corosync-cmapctl", "runtime.config.totem.")
     timeouts = {row["key"]: int(row["ms"]) / 1000 for row in _TIME.finditer(text)}
@@ -224,7 +224,7 @@ def times(node: Node, deadline: Deadline) -> tuple[float, float]:
     return timeouts["token"], timeouts["consensus"]
 
 
-def device_state(node: Node, deadline: Deadline) -> str:
+def device_state(node: Node, deadline: Deadline | None = None) -> str:
     """Return the state of the quorum device: ``Connected``, ``Connecting``, ``Connect failed`` or ``Disconnected``."""
     text = node.command(deadline, *ending_by(deadline), "corosync-qdevice-tool", "-s")
     state = _STATE.search(text)
@@ -233,7 +233,7 @@ def device_state(node: Node, deadline: Deadline) -> str:
     return state["state"]
 
 
-def device_host(node: Node, deadline: Deadline) -> tuple[str, int]:
+def device_host(node: Node, deadline: Deadline | None = None) -> tuple[str, int]:
     """Return qnetd's address and port as this node uses them; its name if that has no single address."""
     text = node.command(deadline, *ending_by(deadline), "corosync-qdevice-tool", "-s")
     host = _HOST.search(text)
@@ -242,7 +242,7 @@ def device_host(node: Node, deadline: Deadline) -> tuple[str, int]:
     return one_address([node], host["host"].strip("[]"), deadline), int(host["port"])
 
 
-def write_refused(node: Node, path: str, deadline: Deadline) -> str | None:
+def write_refused(node: Node, path: str, deadline: Deadline | None = None) -> str | None:
     """Return pmxcfs' message if it refuses to create a file there; None if it accepts, after removing the file again.
 
     ProtocolError if the attempt failed for another reason.

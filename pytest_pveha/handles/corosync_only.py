@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable
 from typing import Any, ClassVar, Final, TypeVar
 
-from pytest_pveha.clock import Deadline
+from pytest_pveha.clock import READ, Clock, Deadline
 from pytest_pveha.errors import NoProxmox, ProtocolError, SiteError, Unreachable
 from pytest_pveha.handles import corosync
 from pytest_pveha.handles.cluster import NOBODY, Cluster, Exchange, GuestRow, Manager, Membership, Totem
@@ -33,7 +33,7 @@ class NoApi(PveApi):
     def __init__(self) -> None:
         self._shunned: dict[str, frozenset[str]] = {}
 
-    def get(self, path: str, /, *, deadline: Deadline, at: str | None = None, **params: Any) -> Reply:
+    def get(self, path: str, /, *, deadline: Deadline | None = None, at: str | None = None, **params: Any) -> Reply:
         raise NoProxmox
 
     query = post = put = delete = get
@@ -55,24 +55,24 @@ class BareCluster(Cluster):
 
     proxmox: ClassVar[bool] = False
 
-    def __init__(self, nodes: Nodes, api: NoApi) -> None:
+    def __init__(self, nodes: Nodes, api: NoApi, clock: Clock) -> None:
         super().__init__(api, nodes)
-        self._nodes = nodes
+        self._nodes, self._clock = nodes, clock
 
     @property
     def endpoints(self) -> tuple[str, ...]:
         return self._nodes.names
 
-    def membership(self, deadline: Deadline, at: str | None = None) -> Membership:
+    def membership(self, deadline: Deadline | None = None, at: str | None = None) -> Membership:
         """Return quorum and members as that node's corosync, or the first that answers, sees them."""
         if at is not None:
             return self._seen_by(self._nodes[at], deadline)
         return self._first(deadline, self._seen_by)
 
-    def leading(self, deadline: Deadline) -> Manager:
+    def leading(self, deadline: Deadline | None = None) -> Manager:
         return NOBODY
 
-    def guests(self, deadline: Deadline) -> dict[str, GuestRow]:
+    def guests(self, deadline: Deadline | None = None) -> dict[str, GuestRow]:
         """Return the guests that run on the members, by their processes. Stopped guests are missing."""
         online = self.membership(deadline).online
         return {
@@ -82,16 +82,16 @@ class BareCluster(Cluster):
             for sid in sorted(node.processes(deadline).ages)
         }
 
-    def votes(self, deadline: Deadline) -> dict[str, int]:
+    def votes(self, deadline: Deadline | None = None) -> dict[str, int]:
         return {row.name("name"): row.count("quorum_votes", 1) for row in self._list(deadline)}
 
-    def node_ids(self, deadline: Deadline) -> dict[str, int]:
+    def node_ids(self, deadline: Deadline | None = None) -> dict[str, int]:
         return {row.name("name"): row.count("nodeid") for row in self._list(deadline)}
 
-    def ring_addresses(self, deadline: Deadline) -> dict[str, tuple[str, ...]]:
+    def ring_addresses(self, deadline: Deadline | None = None) -> dict[str, tuple[str, ...]]:
         return {row.name("name"): self._links(row, deadline) for row in self._list(deadline)}
 
-    def totem(self, deadline: Deadline, nodes: int) -> Totem:
+    def totem(self, deadline: Deadline | None, nodes: int) -> Totem:
         """Return the times that corosync derived from its configuration and the number of nodes."""
         keys = self._map(deadline)
         return Totem(
@@ -99,15 +99,16 @@ class BareCluster(Cluster):
             keys.count("runtime.config.totem.consensus", 0) / 1000 or None,
         )
 
-    def qdevice_connected(self, deadline: Deadline) -> bool:
+    def qdevice_connected(self, deadline: Deadline | None = None) -> bool:
         return self._first(deadline, corosync.device_state) == "Connected"
 
     # --- reading ---------------------------------------------------------------------------------------------------
 
-    def _first(self, deadline: Deadline, ask: Callable[[Node, Deadline], _T]) -> _T:
+    def _first(self, deadline: Deadline | None, ask: Callable[[Node, Deadline], _T]) -> _T:
         """Return the answer of the first node that isn't shunned and answers."""
         shunned = self.shunned
         turns = [node for node in self._nodes if node.name not in shunned] or list(self._nodes)
+        deadline = deadline or self._clock.deadline(READ)
         gone = []
         for node in turns:
             try:
@@ -116,14 +117,14 @@ class BareCluster(Cluster):
                 gone.append(str(error))
         raise Unreachable(f"no node answers: {'; '.join(gone)}")
 
-    def _map(self, deadline: Deadline) -> JsonObject:
+    def _map(self, deadline: Deadline | None) -> JsonObject:
         return self._first(deadline, cmap)
 
-    def _list(self, deadline: Deadline) -> list[JsonObject]:
+    def _list(self, deadline: Deadline | None) -> list[JsonObject]:
         return nodelist(self._map(deadline))
 
-    def _seen_by(self, node: Node, deadline: Deadline) -> Membership:
-        clock = deadline.clock
+    def _seen_by(self, node: Node, deadline: Deadline | None) -> Membership:
+        clock = self._clock
         asked = clock.now()
         keys = cmap(node, deadline)
         quorate = corosync.quorum(node, deadline).quorate
@@ -138,7 +139,7 @@ class BareCluster(Cluster):
         return Membership(keys.word("totem.cluster_name"), quorate, joined, when, node.name)
 
 
-def cmap(node: Node, deadline: Deadline) -> JsonObject:
+def cmap(node: Node, deadline: Deadline | None = None) -> JsonObject:
     """Return the keys and values of the node's corosync, as texts. ProtocolError if there are none."""
     words = quote(*ending_by(deadline), "corosync-cmapctl")
     result = node.ssh.run(words, deadline=deadline)

@@ -16,7 +16,7 @@ _ROOM = re.compile(rb"([0-9]{1,18}) ([0-9]{1,9})\n")
 class LineRunner(Protocol):
     """Runs a command line on the node."""
 
-    def __call__(self, deadline: Deadline, line: ShellLine, input: bytes | None = None) -> CommandResult:
+    def __call__(self, deadline: Deadline | None, line: ShellLine, input: bytes | None = None) -> CommandResult:
         """Run the line once, with that standard input."""
 
 
@@ -50,11 +50,11 @@ class Disk:
         """Create the folder with this file in it, by one command. ProtocolError ("File exists") if it exists."""
         self._act(deadline, all_of(quote("mkdir", folder), into(quote("cat"), f"{folder}/{name}")), content.encode())
 
-    def read(self, path: str, deadline: Deadline) -> str:
+    def read(self, path: str, deadline: Deadline | None = None) -> str:
         """Return the file's content. ProtocolError if it doesn't exist."""
         return self._act(deadline, quote("cat", path)).stdout.decode(errors="replace")
 
-    def names(self, folder: str, deadline: Deadline) -> list[str]:
+    def names(self, folder: str, deadline: Deadline | None = None) -> list[str]:
         """Return the sorted names in that folder; empty if it doesn't exist.
 
         ProtocolError if the list contains invalid names, because they become parts of paths.
@@ -73,7 +73,7 @@ class Disk:
             )
         return sorted(names)
 
-    def room(self, folder: str, deadline: Deadline) -> int:
+    def room(self, folder: str, deadline: Deadline | None = None) -> int:
         """Return the bytes that root can still write there; 0 on a read-only file system (test(1), -w; stat(1), -f)."""
         line = all_of(quote("test", "-w", folder), quote("stat", "-f", "-c", "%f %S", folder))
         result = self._look(deadline, line)

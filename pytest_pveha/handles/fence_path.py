@@ -166,7 +166,7 @@ class FencePath:
         return self.peer.ssh.run(line, deadline=deadline, acts=acts, input=f"{self._commands.secret}\n".encode())
 
 
-def lacks_agent(peer: Node, target: Node, deadline: Deadline) -> bool:
+def lacks_agent(peer: Node, target: Node, deadline: Deadline | None = None) -> bool:
     """Return whether a fence agent switches the target, and the peer says that it doesn't have that program."""
     if isinstance(target.bmc, PowerOnly):
         with suppress(SiteError):

@@ -170,7 +170,7 @@ def _of_command(line: str) -> list[str]:
     return [program, *(operands if name in _NEED_OPERANDS else operands[:1] if name in _SHELLS else [])]
 
 
-def exists(node: Node, path: str, deadline: Deadline) -> bool:
+def exists(node: Node, path: str, deadline: Deadline | None = None) -> bool:
     """Return whether that node has the path. ProtocolError if we may not look."""
     result = node.ssh.run(quote("ls", "-d", "--", path), deadline=deadline, reads=True)
     # ls(1) ends with 1 or 2 if a path is missing
@@ -180,7 +180,7 @@ def exists(node: Node, path: str, deadline: Deadline) -> bool:
     return result.exit_status == 0
 
 
-def on_own_disk(node: Node, path: str, deadline: Deadline) -> bool:
+def on_own_disk(node: Node, path: str, deadline: Deadline | None = None) -> bool:
     """Return whether the path's data is on a disk of that node, by what is mounted there."""
     if f"{path}/".startswith(_SYSTEM):
         return False

@@ -20,7 +20,7 @@ _GUESTS_END = re.compile(r"(?:tap|veth)\d+i\d+|fwpr\d+p\d+")
 """A port of a bridge that belongs to a guest's card or to its firewall (pve-common, Network.pm)."""
 
 
-def pid(node: Node, sid: str, deadline: Deadline) -> int:
+def pid(node: Node, sid: str, deadline: Deadline | None = None) -> int:
     """Return the process that ends with the guest: QEMU, or the container's init. ProtocolError if it isn't running."""
     kind, vmid = GuestId.of(sid)
     if kind == "vm":
@@ -32,25 +32,25 @@ def pid(node: Node, sid: str, deadline: Deadline) -> int:
     return int(number)
 
 
-def cards(node: Node, sid: str, deadline: Deadline) -> dict[str, bool]:
+def cards(node: Node, sid: str, deadline: Deadline | None = None) -> dict[str, bool]:
     """Return whether each of the guest's network cards is up, by the name of its end on the node."""
     kind, number = GuestId.of(sid)
     own = re.compile(rf"{'tap' if kind == 'vm' else 'veth'}{number}i\d+")
     return {name: up for name, up in _links(node, deadline).items() if own.fullmatch(name)}
 
 
-def links(node: Node, deadline: Deadline) -> dict[str, bool]:
+def links(node: Node, deadline: Deadline | None = None) -> dict[str, bool]:
     """Return all links of the node, each with whether a card that isn't a guest's connects it to the outside."""
     cards = _read(node, deadline)
     out = {link["master"] for link in cards if "LOWER_UP" in _flags(link) and not _GUESTS_END.fullmatch(link["name"])}
     return {link["name"]: link["name"] in out for link in cards}
 
 
-def _links(node: Node, deadline: Deadline) -> dict[str, bool]:
+def _links(node: Node, deadline: Deadline | None) -> dict[str, bool]:
     return {link["name"]: "UP" in _flags(link) for link in _read(node, deadline)}
 
 
-def _read(node: Node, deadline: Deadline) -> list[re.Match[str]]:
+def _read(node: Node, deadline: Deadline | None) -> list[re.Match[str]]:
     return list(_LINK.finditer(node.command(deadline, "ip", "-o", "link", "show")))
 
 

@@ -42,7 +42,7 @@ class Volume:
         return self.key + (where if self.section else "")
 
 
-def volumes(node: Node, sid: str, deadline: Deadline) -> list[Volume]:
+def volumes(node: Node, sid: str, deadline: Deadline | None = None) -> list[Volume]:
     """Return every volume of a guest whose configuration is on that node. Empty CD drives are left out."""
     kind, number = GuestId.of(sid)
     folder = "qemu-server" if kind == "vm" else "lxc"

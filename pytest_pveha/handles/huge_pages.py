@@ -14,7 +14,7 @@ SMALL, LARGE = 2, 1024
 """The sizes of huge pages, in MiB."""
 
 
-def free_pages(node: Node, size: int, deadline: Deadline) -> int | None:
+def free_pages(node: Node, size: int, deadline: Deadline | None = None) -> int | None:
     """Return how many huge pages of that size (MiB) are reserved and unused; None if the kernel lacks the size."""
     path = f"/sys/kernel/mm/hugepages/hugepages-{size * 1024}kB/free_hugepages"
     if not exists(node, path, deadline):

@@ -41,7 +41,7 @@ class RulesAndUnits:
     """iptables' policies, such as ``INPUT ACCEPT``."""
 
 
-def read(node: Node, deadline: Deadline) -> RulesAndUnits:
+def read(node: Node, deadline: Deadline | None = None) -> RulesAndUnits:
     """Return the firewall rules and units that are on the node now."""
     tables, rules, running = _lines(node, deadline, _TABLES, _RULES, _UNITS)
     named = None if tables is None else [line.removeprefix("table ").strip() for line in tables]
@@ -91,7 +91,7 @@ def _tagged(name: str) -> bool:
     return TAG in name.lower()
 
 
-def _lines(node: Node, deadline: Deadline, *readings: Reading[str]) -> list[list[str] | None]:
+def _lines(node: Node, deadline: Deadline | None, *readings: Reading[str]) -> list[list[str] | None]:
     """Return the lines that answer each reading; None if it failed."""
     try:
         answers = node.ask_all(deadline, *readings)

@@ -42,7 +42,7 @@ class LinkLatency:
     samples: int
 
 
-def echoes(node: Node, host: str, count: int, interval: float, deadline: Deadline) -> Echoes:
+def echoes(node: Node, host: str, count: int, interval: float, deadline: Deadline | None = None) -> Echoes:
     """Ping that address ``count`` times from the node. ProtocolError if ping doesn't work there."""
     words = ("env", "LC_ALL=C", "ping", "-n", "-c", str(count), "-i", f"{interval:g}", "-W", str(PING_TIMEOUT), host)
     result = node.ssh.run(quote(*words), deadline=deadline)
@@ -64,7 +64,7 @@ def echoes(node: Node, host: str, count: int, interval: float, deadline: Deadlin
     return Echoes(int(sent["sent"]), in_order, result.asked_at, result.answered_at)
 
 
-def latencies(node: Node, deadline: Deadline) -> dict[int, LinkLatency]:
+def latencies(node: Node, deadline: Deadline | None = None) -> dict[int, LinkLatency]:
     """Return the slowest link to each other node (by id), as this node's corosync measured it."""
     output = node.command(deadline, "corosync-cmapctl", "-m", "stats")
     stats: dict[tuple[int, int], dict[str, int]] = {}

@@ -26,7 +26,7 @@ class Neighbour:
     """Its system name; the chassis id if it announces none."""
 
 
-def neighbours(node: Node, deadline: Deadline) -> dict[str, Neighbour]:
+def neighbours(node: Node, deadline: Deadline | None = None) -> dict[str, Neighbour]:
     """Return the neighbour of each NIC; nothing if the node has no lldpd."""
     reading = whatever_printed(*ending_by(deadline), "lldpctl", "-f", "keyvalue")
     return parse_neighbours(node.ask_all(deadline, reading).of(reading))

@@ -12,7 +12,7 @@ import math
 import re
 from dataclasses import dataclass
 
-from pytest_pveha.clock import SECOND, Deadline
+from pytest_pveha.clock import SECOND, Deadline, seconds_left
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.node import ClockOffset, JournalLine, Node
 from pytest_pveha.handles.shell import all_of, piped
@@ -125,7 +125,7 @@ def searched_journal(
     """The newest lines between these moments of the node's own clock that journalctl chooses by its options ``words``,
     ``most`` of them at most, oldest first. The node itself searches, and gives up at the deadline."""
     span = ("--since", f"@{int(since)}", "--until", f"@{int(until) + 1}", "-n", str(most))
-    patience = max(1, int(deadline.remaining()) - 2)  # so that it can still say that the time was up
+    patience = max(1, int(seconds_left(deadline)) - 2)  # so that it can still say that the time was up
     output = _said(node, quote("timeout", str(patience), *_JOURNALCTL, *span, *words), deadline, none=1)
     # with a pattern and a number of lines journalctl begins with the newest (systemd 252 and 257)
     return sorted((line for line in _read(output) if since <= line.at < until), key=lambda line: line.at)

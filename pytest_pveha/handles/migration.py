@@ -24,13 +24,13 @@ _ENDED = 124
 _ADDRESS = re.compile(r"ip: '(?P<ip>[0-9A-Fa-f.:]+)'\n")
 
 
-def network(cluster: Cluster, deadline: Deadline) -> str:
+def network(cluster: Cluster, deadline: Deadline | None = None) -> str:
     """Return the network for migrations as a CIDR; empty if it is the cluster's own."""
     options = cluster.options(deadline, "migration").get("migration", "")
     return options.get("network", "") if isinstance(options, dict) else ""
 
 
-def address(node: Node, cidr: str, deadline: Deadline) -> str:
+def address(node: Node, cidr: str, deadline: Deadline | None = None) -> str:
     """Return the address at which the node accepts guests over this network, as the node reports it.
 
     Always names the network, as a migration does: without it ``pvecm`` fails with an error of its own (pve-cluster 6.1
@@ -45,7 +45,7 @@ def address(node: Node, cidr: str, deadline: Deadline) -> str:
     raise ProtocolError(f"node {node.name}: `pvecm mtunnel` printed {output.strip()[:100]!r}, expected an address")
 
 
-def known_by_file(node: Node, deadline: Deadline) -> bool:
+def known_by_file(node: Node, deadline: Deadline | None = None) -> bool:
     """Return whether the cluster has a file with that node's host keys. If so, SSH uses no other file."""
     result = node.ssh.run(quote("test", "-f", _keys(node.name)), deadline=deadline)
     if result.exit_status not in (0, 1):
@@ -53,7 +53,7 @@ def known_by_file(node: Node, deadline: Deadline) -> bool:
     return result.exit_status == 0
 
 
-def refused(node: Node, other: str, at: str, deadline: Deadline, *, by_file: bool) -> str:
+def refused(node: Node, other: str, at: str, deadline: Deadline | None = None, *, by_file: bool) -> str:
     """Return why that node can't log in to the other as a migration does, or can't send full packets; empty if it can.
 
     Changes nothing. A VM's migration reads the first line that the login prints (pve-guest-common 6.0.2, PVE/Tunnel.pm,

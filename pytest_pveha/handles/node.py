@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from pytest_pveha.clock import SECOND, Clock, Deadline, Instant
+from pytest_pveha.clock import SECOND, Clock, Deadline, Instant, seconds_left
 from pytest_pveha.errors import ProtocolError, SiteError
 from pytest_pveha.handles.bmc import Bmc
 from pytest_pveha.handles.disk import Disk
@@ -281,30 +281,30 @@ class Node:
         finally:
             self._given_up = before
 
-    def boot_id(self, deadline: Deadline) -> str:
+    def boot_id(self, deadline: Deadline | None = None) -> str:
         """Return the kernel's boot id. A new one proves a reset."""
         return self.ask(deadline, BOOT_ID)
 
-    def host_name(self, deadline: Deadline) -> str:
+    def host_name(self, deadline: Deadline | None = None) -> str:
         """Return the machine's own host name up to the first dot, which is PVE's name of the node."""
         return self._read(deadline, "hostname").strip().partition(".")[0]
 
-    def machine_id(self, deadline: Deadline) -> str:
+    def machine_id(self, deadline: Deadline | None = None) -> str:
         """Return the installation's id (machine-id(5)). A new installation has a new one; a clone has the same."""
         machine_id = self._read(deadline, "cat", "/etc/machine-id").strip()
         if not re.fullmatch("[0-9a-f]{32}", machine_id):
             raise ProtocolError(f"node {self.name}: its machine id is {machine_id[:60]!r}, expected 32 hex digits")
         return machine_id
 
-    def way(self, deadline: Deadline) -> SshAddresses:
+    def way(self, deadline: Deadline | None = None) -> SshAddresses:
         """Return our address as the node sees it, and its own address that we reached (SSH_CONNECTION, ssh(1))."""
         return self.ask(deadline, WAY)
 
-    def own_addresses(self, deadline: Deadline) -> frozenset[str]:
+    def own_addresses(self, deadline: Deadline | None = None) -> frozenset[str]:
         """Return every address of its network cards except link-local ones (``hostname -I``, hostname(1))."""
         return self.ask(deadline, ADDRESSES)
 
-    def named_at(self, deadline: Deadline) -> frozenset[str]:
+    def named_at(self, deadline: Deadline | None = None) -> frozenset[str]:
         """Return the addresses that the node's own name resolves to on the node; empty if it doesn't resolve.
 
         Source: getent(1), ``ahosts``: what any program gets; status 2 means that there is none.
@@ -321,18 +321,18 @@ class Node:
             )
         return addresses
 
-    def processes(self, deadline: Deadline) -> Processes:
+    def processes(self, deadline: Deadline | None = None) -> Processes:
         """Return the guests that run here, by their processes: the only proof of where a guest runs."""
         return self.ask(deadline, PROCESSES)
 
-    def pids(self, deadline: Deadline) -> frozenset[int]:
+    def pids(self, deadline: Deadline | None = None) -> frozenset[int]:
         """Return the ids of all processes."""
         numbers = self._read(deadline, "ps", "-e", "-o", "pid=").split()
         if not numbers or not all(_PID.fullmatch(word) for word in numbers):
             raise ProtocolError(f"node {self.name}: `ps` lists no processes: {' '.join(numbers)[:60]!r}")
         return frozenset(map(int, numbers))
 
-    def uptime(self, deadline: Deadline) -> tuple[Uptime, Instant, Instant]:
+    def uptime(self, deadline: Deadline | None = None) -> tuple[Uptime, Instant, Instant]:
         """Return its kernel's uptime, and the moments by our clock between which it was read."""
         result = self._run(deadline, *UPTIME)
         uptime = uptime_of(result.stdout.decode(errors="replace"))
@@ -340,7 +340,7 @@ class Node:
             raise ProtocolError(f"node {self.name}: its uptime is {result.stdout[:80]!r}, expected seconds")
         return uptime, result.asked_at, result.answered_at
 
-    def clock_offset(self, deadline: Deadline) -> ClockOffset:
+    def clock_offset(self, deadline: Deadline | None = None) -> ClockOffset:
         """Return the difference between the node's clock and ours. The error is half the duration of the question."""
         result = self._run(deadline, "date", "+%s.%N")
         if not _EPOCH.fullmatch(result.stdout):  # float() accepts "nan", which differs from no number
@@ -349,7 +349,7 @@ class Node:
         asked, answered = result.asked_at.utc / SECOND, result.answered_at.utc / SECOND
         return ClockOffset(theirs - (asked + answered) / 2, (answered - asked) / 2 + 0.001)
 
-    def journal(self, since: float, units: tuple[str, ...], deadline: Deadline) -> list[JournalLine]:
+    def journal(self, since: float, units: tuple[str, ...], deadline: Deadline | None = None) -> list[JournalLine]:
         """Return these units' journal lines since that moment of the node's own clock, oldest first."""
         words = ["journalctl", "-o", "short-unix", "--no-pager", "--since", f"@{int(since)}"]
         for unit in units:
@@ -358,18 +358,18 @@ class Node:
         lines = (_JOURNAL.match(line) for line in _lines(result.stdout))
         return [JournalLine(float(line["at"]), line["unit"], line["text"]) for line in lines if line]
 
-    def votes(self, deadline: Deadline) -> Votes:
+    def votes(self, deadline: Deadline | None = None) -> Votes:
         """Return the votes that this node's own corosync counts. Works for nodes whose own API can't be asked."""
         return self.ask(deadline, VOTES)
 
-    def watchdog_has_clients(self, deadline: Deadline) -> bool:
+    def watchdog_has_clients(self, deadline: Deadline | None = None) -> bool:
         """Return whether a process holds the watchdog open. If so, ending ``watchdog-mux`` resets the node in 10 s."""
         result = self.ssh.run(quote("test", "-d", "/run/watchdog-mux.active"), deadline=deadline)
         if result.exit_status not in (0, 1):
             raise ProtocolError(f"node {self.name}: `test` ended with status {result.exit_status}")
         return result.exit_status == 0
 
-    def ceph_ok_to_stop(self, osds: tuple[int, ...], deadline: Deadline) -> tuple[bool, str]:
+    def ceph_ok_to_stop(self, osds: tuple[int, ...], deadline: Deadline | None = None) -> tuple[bool, str]:
         """Return whether these OSDs may stop together without making data unavailable, and Ceph's reason.
 
         REST answers this for one daemon at a time only (…/ceph/cmd-safety), but OSDs that may stop one at a time may be
@@ -383,22 +383,22 @@ class Node:
             raise ProtocolError(f"node {self.name}: `{quote(*words)}` ended with {result.exit_status}: {text[:200]}")
         return result.exit_status == 0, " ".join(text.split())[:200]
 
-    def ask(self, deadline: Deadline, reading: Reading[T]) -> T:
+    def ask(self, deadline: Deadline | None, reading: Reading[T]) -> T:
         """Run the reading's command; return the parsed answer. ProtocolError if it isn't one."""
-        result = self.ssh.run(reading.line(math.ceil(deadline.remaining()) + 1), deadline=deadline, reads=True)
+        result = self.ssh.run(reading.line(math.ceil(seconds_left(deadline)) + 1), deadline=deadline, reads=True)
         return reading.read(self.name, result)
 
-    def ask_all(self, deadline: Deadline, *readings: Reading[Any]) -> Answers:
+    def ask_all(self, deadline: Deadline | None = None, *readings: Reading[Any]) -> Answers:
         """Run the commands of all these readings in one session, which takes the time of one.
 
         Each command ends within half of the deadline, so one that hangs doesn't prevent the other answers.
         """
-        share = max(1, int(deadline.remaining() / 2))
+        share = max(1, int(seconds_left(deadline) / 2))
         line = in_one_session([reading.line(share) for reading in readings])
         result = self.ssh.run(line, deadline=deadline, reads=True)
         return Answers(self.name, dict(zip(readings, parted(self.name, result, len(readings)), strict=True)))
 
-    def command(self, deadline: Deadline, *words: str) -> str:
+    def command(self, deadline: Deadline | None = None, *words: str) -> str:
         """Return the output of a command that only reads; ProtocolError if it fails or isn't installed."""
         return self._read(deadline, *words)
 
@@ -418,19 +418,19 @@ class Node:
         sent = None if input is None else input.encode()
         return self._act(deadline, quote(*words), sent).stdout.decode(errors="replace")
 
-    def _look(self, deadline: Deadline, line: ShellLine, input: bytes | None = None) -> CommandResult:
+    def _look(self, deadline: Deadline | None, line: ShellLine, input: bytes | None = None) -> CommandResult:
         return self.ssh.run(line, deadline=deadline, reads=True, input=input)
 
-    def _ask(self, deadline: Deadline, line: ShellLine, input: bytes | None = None) -> CommandResult:
+    def _ask(self, deadline: Deadline | None, line: ShellLine, input: bytes | None = None) -> CommandResult:
         return self.ssh.run(line, deadline=deadline, acts=True, input=input)
 
-    def _act(self, deadline: Deadline, line: ShellLine, input: bytes | None = None) -> CommandResult:
+    def _act(self, deadline: Deadline | None, line: ShellLine, input: bytes | None = None) -> CommandResult:
         return good(self.name, line, self._ask(deadline, line, input))
 
-    def _run(self, deadline: Deadline, *words: str) -> CommandResult:
+    def _run(self, deadline: Deadline | None, *words: str) -> CommandResult:
         return good(self.name, quote(*words), self.ssh.run(quote(*words), deadline=deadline, reads=True))
 
-    def _read(self, deadline: Deadline, *words: str) -> str:
+    def _read(self, deadline: Deadline | None, *words: str) -> str:
         return self._run(deadline, *words).stdout.decode(errors="replace")
 
     def close(self) -> None:

@@ -69,25 +69,25 @@ class Pbs:
         """Close the connections to the server."""
         self._api.close()
 
-    def version(self, deadline: Deadline) -> str:
+    def version(self, deadline: Deadline | None = None) -> str:
         """Return the server's version, such as ``3.2.4``."""
         body = an_object(self._api.get("/version", deadline=deadline).value, "GET /version")
         return ".".join(part for part in (body.word("version"), body.word("release", "")) if part)
 
-    def usage(self, deadline: Deadline) -> tuple[int, int]:
+    def usage(self, deadline: Deadline | None = None) -> tuple[int, int]:
         """Return total and used bytes of the datastore; both are 0 if our token may not see them."""
         path = self._path("status")
         body = an_object(self._api.get(path, deadline=deadline).value, f"GET {path}")
         return body.count("total"), body.count("used")
 
-    def rights(self, deadline: Deadline) -> frozenset[str]:
+    def rights(self, deadline: Deadline | None = None) -> frozenset[str]:
         """Return our token's privileges on the backups (GET access/permissions: path → privilege → propagated)."""
         path = "/".join(("/datastore", self.datastore, *([self.namespace] if self.namespace else [])))
         reply = self._api.get("/access/permissions", deadline=deadline, path=path).value
         body = an_object(reply, "GET /access/permissions")
         return frozenset(body.part(path).values)
 
-    def snapshots(self, deadline: Deadline, sid: str | None = None) -> tuple[PbsSnapshot, ...]:
+    def snapshots(self, deadline: Deadline | None = None, sid: str | None = None) -> tuple[PbsSnapshot, ...]:
         """Return the backups of that guest, or of all guests in the namespace, newest first.
 
         Without Datastore.Audit the server lists only our token's own. Backups of hosts, and manual ones with a name

@@ -28,7 +28,7 @@ _AFTER_KILL = 90
 """Seconds after a kill for lack of memory in which a container's end is taken for its result."""
 
 
-def power_offs(node: Node, since: float, deadline: Deadline) -> list[tuple[str, int]]:
+def power_offs(node: Node, since: float, deadline: Deadline | None = None) -> list[tuple[str, int]]:
     """Return the VMID and the time of each power-off since then, in epoch seconds of the node's clock.
 
     Raises:

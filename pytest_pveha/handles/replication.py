@@ -79,13 +79,13 @@ class Replication:
         self._api = api
         self._intervals: dict[str, float] = {}
 
-    def jobs(self, deadline: Deadline) -> dict[str, Job]:
+    def jobs(self, deadline: Deadline | None = None) -> dict[str, Job]:
         """Return every job of the cluster by its id. Without the privilege VM.Audit, PVE lists none."""
         path = "/cluster/replication"
         rows = some_rows(self._api.get(path, deadline=deadline).value, f"GET {path}")
         return once(((row.word("id"), _job(row)) for row in rows), f"GET {path}")
 
-    def on(self, node: str, deadline: Deadline) -> dict[str, Status]:
+    def on(self, node: str, deadline: Deadline | None = None) -> dict[str, Status]:
         """Return the jobs of the guests on that node by id, as it reports them, without jobs to the node itself."""
         path = api_path("nodes", node, "replication")
         rows = some_rows(self._api.get(path, deadline=deadline).value, f"GET {path}")
@@ -103,7 +103,7 @@ def run_soon(node: Node, job: str, deadline: Deadline) -> None:
     node.act(deadline, "pvesr", "schedule-now", job)
 
 
-def snapshots(node: Node, deadline: Deadline) -> tuple[ReplicaSnapshot, ...]:
+def snapshots(node: Node, deadline: Deadline | None = None) -> tuple[ReplicaSnapshot, ...]:
     """Return all replication snapshots on that node. ProtocolError if zfs fails or is missing."""
     return parsed(node.command(deadline, "zfs", "list", "-H", "-p", "-t", "snapshot", "-o", "name,creation"))
 

@@ -88,7 +88,7 @@ class RestoredGuests:
 
     # --- reading -----------------------------------------------------------------------------------------------------
 
-    def free(self, number: int, deadline: Deadline) -> bool:
+    def free(self, number: int, deadline: Deadline | None = None) -> bool:
         """Return whether no guest of the cluster has that number."""
         try:
             free_id = self._api.get("/cluster/nextid", deadline=deadline, vmid=number).value
@@ -98,7 +98,7 @@ class RestoredGuests:
             raise
         return str(free_id) == str(number)
 
-    def settings(self, sid: str, node: str, deadline: Deadline) -> dict[str, str] | None:
+    def settings(self, sid: str, node: str, deadline: Deadline | None = None) -> dict[str, str] | None:
         """Return the guest's configuration on that node, with its digest; None if it has none there.
 
         Includes a container's settings for LXC itself (``lxc.…``), which the API returns as a list of pairs.
@@ -113,7 +113,7 @@ class RestoredGuests:
         return config.texts(without=("lxc",)) | _for_lxc(config)
 
     def restores(
-        self, sid: str, node: str, since: float, deadline: Deadline, *, user: str = ""
+        self, sid: str, node: str, since: float, deadline: Deadline | None = None, *, user: str = ""
     ) -> tuple[TaskState, ...]:
         """Return restores to that number on that node since that moment of its clock, newest first.
 
@@ -125,13 +125,13 @@ class RestoredGuests:
         tasks = [_task(row) for row in rows if row.word("upid").endswith(_end_of_upid(sid, user or self.user))]
         return tuple(sorted((task for task in tasks if task.started >= int(since)), key=lambda task: -task.started))
 
-    def log(self, upid: str, node: str, deadline: Deadline) -> tuple[str, ...]:
+    def log(self, upid: str, node: str, deadline: Deadline | None = None) -> tuple[str, ...]:
         """Return the task's log so far."""
         path = api_path("nodes", node, "tasks", upid, "log")
         rows = some_rows(self._api.get(path, deadline=deadline, limit=LINES).value, f"GET {path}")
         return tuple(row.word("t", "") for row in rows)
 
-    def created(self, upid: str, node: str, deadline: Deadline) -> Created:
+    def created(self, upid: str, node: str, deadline: Deadline | None = None) -> Created:
         """Return the volumes that this restore created, by its log. A reset of the node may have lost the log."""
         log = self.log(upid, node, deadline)
         new, gone = ({named["volume"] for named in map(line.match, log) if named} for line in (_CREATED, _REMOVED))

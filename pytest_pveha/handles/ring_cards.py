@@ -79,17 +79,17 @@ class Wiring:
         return [port for port, row in self.links.items() if row.get("master") == name]
 
 
-def wiring(node: Node, deadline: Deadline) -> Wiring:
+def wiring(node: Node, deadline: Deadline | None = None) -> Wiring:
     """Return the node's links."""
     return Wiring(_links(node, deadline))
 
 
-def only_card(node: Node, addresses: Iterable[str], deadline: Deadline) -> str:
+def only_card(node: Node, addresses: Iterable[str], deadline: Deadline | None = None) -> str:
     """Return the NIC that alone carries all these addresses of the node; empty if there is none or it is unknown."""
     return wiring(node, deadline).only_card(addresses)
 
 
-def cards_alone(node: Node, deadline: Deadline) -> dict[str, str]:
+def cards_alone(node: Node, deadline: Deadline | None = None) -> dict[str, str]:
     """Return the bridges of the node that go over one NIC alone, each with that NIC."""
     return wiring(node, deadline).cards_alone()
 
@@ -100,7 +100,7 @@ def cards_below(node: Node, deadline: Deadline) -> dict[str, frozenset[str]]:
     return {key: wired.cards(name) for key, name in ({name: name for name in wired.links} | wired.addresses).items()}
 
 
-def link_to(node: Node, address: str, deadline: Deadline) -> str:
+def link_to(node: Node, address: str, deadline: Deadline | None = None) -> str:
     """Return the link over which the node sends to that address (ip-route(8))."""
     text = node.command(deadline, "ip", "-j", "route", "get", address)
     try:
@@ -109,7 +109,7 @@ def link_to(node: Node, address: str, deadline: Deadline) -> str:
         raise ProtocolError(f"node {node.name}: `ip -j route get {address}` printed {text.strip()[:80]!r}") from error
 
 
-def _links(node: Node, deadline: Deadline) -> dict[str, Mapping[str, Any]]:
+def _links(node: Node, deadline: Deadline | None) -> dict[str, Mapping[str, Any]]:
     """Return what the kernel says of each link, by name."""
     text = node.command(deadline, "ip", "-j", "-d", "addr", "show")
     try:

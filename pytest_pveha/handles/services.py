@@ -26,13 +26,13 @@ Cards = Mapping[tuple[str, str], frozenset[IPv4Interface | IPv6Interface]]
 """Name and MAC address of each of a guest's network cards → its IP addresses with their networks."""
 
 
-def name_servers(node: Node, deadline: Deadline) -> tuple[str, ...]:
+def name_servers(node: Node, deadline: Deadline | None = None) -> tuple[str, ...]:
     """Return the addresses of the node's name servers, without its own."""
     lines = (line.split() for line in node.command(deadline, "cat", "/etc/resolv.conf").splitlines())
     return _remote(words[1] for words in lines if words[:1] == ["nameserver"] and len(words) > 1)
 
 
-def time_servers(node: Node, deadline: Deadline) -> tuple[str, ...]:
+def time_servers(node: Node, deadline: Deadline | None = None) -> tuple[str, ...]:
     """Return the addresses of the servers that the node gets its time from. ProtocolError if neither chrony nor
     systemd-timesyncd tells."""
     try:
@@ -43,7 +43,7 @@ def time_servers(node: Node, deadline: Deadline) -> tuple[str, ...]:
     return _remote(row[2] for row in rows if len(row) > 2 and row[0] in ("^", "="))
 
 
-def file_servers(node: Node, deadline: Deadline) -> dict[str, str]:
+def file_servers(node: Node, deadline: Deadline | None = None) -> dict[str, str]:
     """Return the server's address for each network file system that the node has mounted, except its storages."""
     return {
         mount.target: address
@@ -53,7 +53,7 @@ def file_servers(node: Node, deadline: Deadline) -> dict[str, str]:
     }
 
 
-def resolved(node: Node, host: str, deadline: Deadline) -> tuple[str, ...]:
+def resolved(node: Node, host: str, deadline: Deadline | None = None) -> tuple[str, ...]:
     """Return the addresses at which that node finds a host. ProtocolError if it finds none."""
     if plain := _remote([host]):
         return plain
@@ -61,7 +61,7 @@ def resolved(node: Node, host: str, deadline: Deadline) -> tuple[str, ...]:
     return _remote(line.split()[0] for line in lines if line.split())
 
 
-def one_address(nodes: Iterable[Node], host: str, deadline: Deadline) -> str:
+def one_address(nodes: Iterable[Node], host: str, deadline: Deadline | None = None) -> str:
     """Resolve the host on one node after another. Return the name itself if none finds exactly one address."""
     with suppress(ValueError):
         ip_address(host)
@@ -73,7 +73,7 @@ def one_address(nodes: Iterable[Node], host: str, deadline: Deadline) -> str:
     return host
 
 
-def neighbours(node: Node, address: str, deadline: Deadline) -> frozenset[str]:
+def neighbours(node: Node, address: str, deadline: Deadline | None = None) -> frozenset[str]:
     """Return the MAC addresses for this IP address in the node's neighbour table. Behind a router there are none."""
     words = node.command(deadline, "ip", "neigh", "show", "to", address).lower().split()
     return frozenset(word for word in words if _MAC.fullmatch(word))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 
-from pytest_pveha.clock import Deadline
+from pytest_pveha.clock import Deadline, seconds_left
 from pytest_pveha.wire.ssh import ShellLine, quote
 
 
@@ -38,9 +38,9 @@ def whatever_comes(line: ShellLine) -> ShellLine:
     return ShellLine(f"{line} 2>/dev/null || true")
 
 
-def ending_by(deadline: Deadline) -> tuple[str, str]:
+def ending_by(deadline: Deadline | None) -> tuple[str, str]:
     """Return the words that end a command on the node at the deadline, in case it hangs as with a hung corosync."""
-    return "timeout", str(math.ceil(deadline.remaining()) + 1)
+    return "timeout", str(math.ceil(seconds_left(deadline)) + 1)
 
 
 __all__ = ["ShellLine", "all_of", "each_of", "ending_by", "into", "one_of", "piped", "quote", "whatever_comes"]

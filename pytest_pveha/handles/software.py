@@ -51,7 +51,7 @@ _LINKS = printed("ip", "-o", "link", "show")
 _ERRORS: Reading[str] = Reading(_errors, lambda node, result: result.stdout.decode(errors="replace"))
 
 
-def read(node: Node, deadline: Deadline) -> dict[str, Any]:
+def read(node: Node, deadline: Deadline | None = None) -> dict[str, Any]:
     """Return what the node runs, in one session. What it doesn't say is missing.
 
     ``packages`` is a dict of versions, ``errors`` a list of the kinds of errors in its log of the last week, and every

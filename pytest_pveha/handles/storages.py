@@ -124,12 +124,12 @@ class Storages:
     def __init__(self, api: PveApi) -> None:
         self._api = api
 
-    def defined(self, deadline: Deadline) -> dict[str, Defined]:
+    def defined(self, deadline: Deadline | None = None) -> dict[str, Defined]:
         """Return every configured storage by name: GET /storage. Without Datastore.Audit, PVE lists none."""
         rows = some_rows(self._api.get("/storage", deadline=deadline).value, "GET /storage")
         return once(((row.word("storage"), _defined(row)) for row in rows), "GET /storage")
 
-    def found(self, node: str, deadline: Deadline) -> dict[str, Found]:
+    def found(self, node: str, deadline: Deadline | None = None) -> dict[str, Found]:
         """Return the present state of every storage on that node: GET /nodes/{node}/storage.
 
         If an NFS server is silent, the node takes ten seconds or more to answer (pve-storage NFSPlugin.pm). Asks the
@@ -140,14 +140,14 @@ class Storages:
         rows = some_rows(self._api.get(path, deadline=deadline, at=itself).value, f"GET {path}")
         return once(((row.word("storage"), _found(row)) for row in rows), f"GET {path}")
 
-    def pools(self, node: str, deadline: Deadline) -> dict[str, str]:
+    def pools(self, node: str, deadline: Deadline | None = None) -> dict[str, str]:
         """Return the health of each ZFS pool of that node (zpoolprops(7)): GET /nodes/{node}/disks/zfs."""
         path = api_path("nodes", node, "disks", "zfs")
         rows = some_rows(self._api.get(path, deadline=deadline).value, f"GET {path}")
         return once(((row.word("name"), row.word("health")) for row in rows), f"GET {path}")
 
 
-def volumes(node: Node, storage: str, deadline: Deadline, content: str = "") -> frozenset[str]:
+def volumes(node: Node, storage: str, deadline: Deadline | None = None, content: str = "") -> frozenset[str]:
     """Return the volumes on that storage that this node sees. A directory that isn't mounted has none.
 
     With ``content``, returns only that type, which is much faster with many disks and backups.
@@ -158,7 +158,7 @@ def volumes(node: Node, storage: str, deadline: Deadline, content: str = "") -> 
     return frozenset(volume[1] for volume in lines if volume is not None)
 
 
-def paths(node: Node, storage: Defined, deadline: Deadline) -> tuple[ServerPath, ...]:
+def paths(node: Node, storage: Defined, deadline: Deadline | None = None) -> tuple[ServerPath, ...]:
     """Return every path by which the node's kernel reaches that storage's server.
 
     Raises:
@@ -215,7 +215,7 @@ def mounts(table: str) -> list[Mount]:
     return mounted
 
 
-def _iscsi(node: Node, storage: Defined, deadline: Deadline) -> Iterator[ServerPath]:
+def _iscsi(node: Node, storage: Defined, deadline: Deadline | None) -> Iterator[ServerPath]:
     line = quote("iscsiadm", "-m", "session")
     result = node.ssh.run(line, deadline=deadline)
     if result.exit_status not in (0, NO_SESSIONS):
@@ -248,7 +248,7 @@ def iscsi_patience(text: str, where: str) -> tuple[float | None, str]:
     return float(text), f"replacement_timeout = {text} s ({where})"
 
 
-def reaches(node: Node, server: str, port: int, deadline: Deadline) -> bool:
+def reaches(node: Node, server: str, port: int, deadline: Deadline | None = None) -> bool:
     """Return whether that node can open a TCP connection to that port within two seconds.
 
     Uses curl's connect time, whatever happens after that (curl(1), --write-out: time_connect is 0 without a

@@ -13,7 +13,7 @@ STARTING, STOPPING = "starting", "stopping"
 _STATES = frozenset({"initializing", STARTING, "running", "degraded", "maintenance", STOPPING, "offline", "unknown"})
 
 
-def state(node: Node, deadline: Deadline) -> str:
+def state(node: Node, deadline: Deadline | None = None) -> str:
     """Return one word: ``running``, ``degraded``, ``stopping`` … The command's status is 0 only for ``running``."""
     result = node.ssh.run(quote("systemctl", "is-system-running"), deadline=deadline)
     word = result.stdout.decode(errors="replace").strip()

@@ -96,16 +96,16 @@ class Units:
         self._act = act
         self._disk = disk
 
-    def active(self, unit: str, deadline: Deadline) -> bool:
+    def active(self, unit: str, deadline: Deadline | None = None) -> bool:
         """Return whether systemd reports the unit as active. ProtocolError if the answer is unusable."""
         return not self.inactive((unit,), deadline)
 
-    def inactive(self, units: tuple[str, ...], deadline: Deadline) -> list[str]:
+    def inactive(self, units: tuple[str, ...], deadline: Deadline | None = None) -> list[str]:
         """Return the units that systemd doesn't report as active. ProtocolError if the answer is unusable."""
         words = self._words("is-active", units, _STATES, deadline)
         return [unit for unit, word in words if word != "active"]
 
-    def lost_at_boot(self, units: tuple[str, ...], deadline: Deadline) -> dict[str, str]:
+    def lost_at_boot(self, units: tuple[str, ...], deadline: Deadline | None = None) -> dict[str, str]:
         """Return the units that don't start at a boot, each with its state: ``disabled``, ``masked``.
 
         ProtocolError if the answer is unusable.
@@ -113,7 +113,9 @@ class Units:
         words = self._words("is-enabled", units, _AT_BOOT | _NOT_AT_BOOT, deadline)
         return {unit: word for unit, word in words if word not in _AT_BOOT}
 
-    def _words(self, verb: str, units: tuple[str, ...], known: set[str], deadline: Deadline) -> list[tuple[str, str]]:
+    def _words(
+        self, verb: str, units: tuple[str, ...], known: set[str], deadline: Deadline | None
+    ) -> list[tuple[str, str]]:
         """Return systemd's one-word answer for each unit, in the given order."""
         result = self._look(deadline, quote("systemctl", verb, *units))
         words = result.stdout.decode(errors="replace").split("\n")[:-1]
@@ -125,7 +127,7 @@ class Units:
             raise ProtocolError(f"node {self._name}: `systemctl {verb} {' '.join(units)}` said {output[:100]!r}")
         return list(zip(units, words, strict=True))
 
-    def main_pid(self, unit: str, deadline: Deadline) -> int:
+    def main_pid(self, unit: str, deadline: Deadline | None = None) -> int:
         """Return the unit's main process; 0 if it has none."""
         output = self._act(deadline, quote("systemctl", "show", "-p", "MainPID", unit)).stdout.decode(errors="replace")
         if (match := _MAIN_PID.fullmatch(output.strip())) is None:
@@ -150,7 +152,7 @@ class Units:
     def restart(self, unit: str, deadline: Deadline) -> None:
         self._act(deadline, quote("systemctl", "restart", unit))
 
-    def listed(self, pattern: str, deadline: Deadline) -> list[str]:
+    def listed(self, pattern: str, deadline: Deadline | None = None) -> list[str]:
         """Return the sorted names of matching units, in memory and on disk.
 
         ProtocolError if the list contains invalid names.

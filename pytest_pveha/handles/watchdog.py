@@ -24,7 +24,7 @@ _OPENED = re.compile(r"Watchdog driver '(?P<identity>[^']+)'")
 """watchdog-mux's message when it opens the device (recorded on PVE 9.1.9)."""
 
 
-def identity(node: Node, deadline: Deadline) -> str:
+def identity(node: Node, deadline: Deadline | None = None) -> str:
     """Return the name of the driver behind /dev/watchdog, such as ``Software Watchdog``, ``iTCO_wdt`` or ``IPMI``.
 
     Asks watchdog-mux first, then the kernel, because ipmi_watchdog isn't in /sys/class/watchdog.
@@ -38,14 +38,14 @@ def identity(node: Node, deadline: Deadline) -> str:
     return _identity(node, log, deadline)
 
 
-def running_and_wanted(node: Node, deadline: Deadline) -> tuple[str, str]:
+def running_and_wanted(node: Node, deadline: Deadline | None = None) -> tuple[str, str]:
     """Return the ``identity``, and the driver that watchdog-mux should load if there is no /dev/watchdog yet."""
     answers = node.ask_all(deadline, _LOG, _SETTINGS)
     modules = _WANTED.findall(answers.of(_SETTINGS))
     return _identity(node, answers.of(_LOG), deadline), modules[-1] if modules else _BY_ITSELF
 
 
-def _identity(node: Node, log: str, deadline: Deadline) -> str:
+def _identity(node: Node, log: str, deadline: Deadline | None) -> str:
     if identities := _OPENED.findall(log):
         return str(identities[-1])
     try:
@@ -57,7 +57,7 @@ def _identity(node: Node, log: str, deadline: Deadline) -> str:
         ) from error
 
 
-def restarts_after_panic(node: Node, deadline: Deadline) -> int:
+def restarts_after_panic(node: Node, deadline: Deadline | None = None) -> int:
     """Return the seconds until the kernel restarts the machine after a panic; 0 means never (sysctl kernel.panic)."""
     seconds = node.command(deadline, "cat", "/proc/sys/kernel/panic").strip()
     try:

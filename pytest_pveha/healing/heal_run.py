@@ -15,7 +15,7 @@ from pytest_pveha.faults.safety.session import heal as heal_fault
 from pytest_pveha.faults.safety.session import tell_fired
 from pytest_pveha.handles.site import Site
 from pytest_pveha.healing.site_as_found import accepted, heal_site
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.questions import Contact
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.record.journal import Journal, Line, of_kind, read
@@ -139,7 +139,7 @@ def _refuse_another(run_dir: Path, site: Site, lines: list[Line]) -> None:
     """Raise HealFailed if this isn't the run's cluster. A cluster that doesn't answer is healed all the same."""
     name = next((snapshot.site.get("cluster") for _, snapshot in of_kind(lines, SnapshotLine)), None)
     try:
-        now = site.cluster.membership(site.clock.deadline(READ)).cluster
+        now = site.cluster.membership().cluster
     except SiteError:
         return
     if name and now and name != now:

@@ -6,7 +6,7 @@ from contextlib import suppress
 from dataclasses import replace
 from itertools import islice
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import CantTell, HealFailed, NotMet, NotThere, SiteError
 from pytest_pveha.faults.ha_requests import request
 from pytest_pveha.faults.maintenance import LRM
@@ -16,7 +16,7 @@ from pytest_pveha.handles import leftovers, system
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, Met, wait_until
 from pytest_pveha.observe.ha import PASSING, all_online, nobody_moves
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.quorum import divided
 from pytest_pveha.observe.state import configuration
 from pytest_pveha.observe.state.attribution import as_people_left_it, settings_as_left
@@ -254,12 +254,12 @@ def _freeing(node: str) -> Repair:
 
 def _may_start_itself(observer: Observer, sid: str, node: str) -> bool:
     """Return whether the node is still starting its guests after a boot, or has just started this one."""
-    site, deadline = observer.site, observer.site.clock.deadline
+    site = observer.site
     with suppress(SiteError):
         return (
-            system.state(site.nodes[node], deadline(READ)) == system.STARTING
-            or any((task.type, task.node) == (START_ALL, node) for task in site.cluster.running_tasks(deadline(READ)))
-            or site.cluster.guest_status(sid, node, deadline(READ)) != "stopped"
+            system.state(site.nodes[node]) == system.STARTING
+            or any((task.type, task.node) == (START_ALL, node) for task in site.cluster.running_tasks())
+            or site.cluster.guest_status(sid, node) != "stopped"
         )
     return False
 

@@ -7,6 +7,7 @@ from typing import TypeVar
 
 import pytest
 
+from pytest_pveha.clock import READ
 from pytest_pveha.errors import PreflightRefused, SiteError, UnsafeTarget, UsageError
 from pytest_pveha.event import happening
 from pytest_pveha.faults.catalogue import Faults
@@ -19,7 +20,6 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage_server import Served
 from pytest_pveha.handles.storage_server import served as served_storage
-from pytest_pveha.observe.observer import READ
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.run.current import open_run
 from pytest_pveha.run.interlock_check import interlock_check
@@ -76,7 +76,7 @@ def ceph(pytestconfig: pytest.Config) -> SiteCeph:
 def ring(site: Site, pytestconfig: pytest.Config) -> SiteRing:
     """The times of corosync's membership, which follow from the cluster's configuration."""
     device = open_run(pytestconfig).declared.model.quorum_device is not None
-    return SiteRing.like(corosync.ring(site.cluster, site.clock.deadline(READ), device=device))
+    return SiteRing.like(corosync.ring(site.cluster, device=device))
 
 
 @pytest.fixture
@@ -200,7 +200,7 @@ def _cast(site: Site, config: pytest.Config, request: pytest.FixtureRequest) -> 
 def _choose(site: Site, request: pytest.FixtureRequest) -> tuple[str, ...]:
     """Return the nodes that play the role now. If no node could play it, another node becomes CRM master first."""
     role: str = request.param
-    manager = site.cluster.leading(site.clock.deadline(READ))
+    manager = site.cluster.leading()
     names, rooms, master = site.nodes.names, site.layout.rooms, manager.master
     busy = manager.having(site.guests.sids)
     needed = busy if LOST & {*request.fixturenames} else {}
@@ -253,7 +253,7 @@ def _make_master(to: Nodes, site: Site, request: pytest.FixtureRequest, old: str
         )
     if in_event:
         whole.finish()
-    return site.cluster.leading(site.clock.deadline(READ)).master
+    return site.cluster.leading().master
 
 
 # --- what the victim must have: a plan reads these fixtures, too ----------------------------------------------------
@@ -264,7 +264,7 @@ def lost(site: Site, guests: Guests, victim: Node, request: pytest.FixtureReques
     """The HA guests that run on ``victim`` before it is broken. There may be none."""
 
     def on_victim() -> Guests:
-        services = site.cluster.manager(site.clock.deadline(READ)).services
+        services = site.cluster.manager().services
         return Guests(guest for guest in guests if guest.sid in services and services[guest.sid].node == victim.name)
 
     return _as_before(request, "lost", on_victim)
@@ -281,7 +281,7 @@ def residents(lost: Guests, victim: Node) -> Guests:
 @pytest.fixture
 def max_workers(site: Site, nodes: Nodes, victim: Node, residents: Guests) -> int:
     """How many guests a node starts at a time. The test applies only if some of ``residents`` must wait for others."""
-    workers = site.cluster.max_workers(site.clock.deadline(READ))
+    workers = site.cluster.max_workers()
     at_once = workers * (len(nodes) - 1)
     if len(residents) <= at_once:
         pytest.skip(
@@ -294,7 +294,7 @@ def max_workers(site: Site, nodes: Nodes, victim: Node, residents: Guests) -> in
 @pytest.fixture
 def idle(site: Site, minority: Nodes) -> Nodes:
     """``minority``, if its nodes run no HA guest. Otherwise the test does not apply."""
-    manager = site.cluster.manager(site.clock.deadline(READ))
+    manager = site.cluster.manager()
     if busy := [name for name in minority.names if manager.at_work(name)]:
         pytest.skip(f"not applicable: HA guests run on {', '.join(busy)}")
     with_stopped = {service.node for service in manager.services.values()}

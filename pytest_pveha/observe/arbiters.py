@@ -15,7 +15,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.ceph_map import ASK
 from pytest_pveha.observe.condition import Condition, expectation
-from pytest_pveha.observe.observer import READ, Observer, View
+from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.watchers.polling import EVERY, Turns
 from pytest_pveha.observe.watchers.streaks import Streaks
 from pytest_pveha.terms.placement import seen_name
@@ -65,9 +65,8 @@ def agree(one: Nodes, other: Nodes, mons: Nodes) -> Condition:
         if not mons:
             return yes(OUT_OF_SCOPE)
         observer.look()
-        deadline = observer.site.clock.deadline
-        quorate = _those([*one, *other], lambda node: corosync.quorum(node, deadline(READ)).quorate)
-        inside = _those(mons, lambda node: shell.mon_in_quorum(node, deadline(READ)))
+        quorate = _those([*one, *other], lambda node: corosync.quorum(node).quorate)
+        inside = _those(mons, lambda node: shell.mon_in_quorum(node))
         saw = f"corosync: {_list(quorate)} quorate; Ceph: the mons of {_list(inside)} in quorum"
         if not (quorate == set(one.names) or quorate == set(other.names)):
             return no(saw)
@@ -119,7 +118,7 @@ def undisturbed(mons: Nodes) -> Condition:
             return yes(OUT_OF_SCOPE)
         observer.look()
         deadline = observer.site.clock.deadline
-        inside = _those(mons, lambda node: shell.mon_in_quorum(node, deadline(READ)))
+        inside = _those(mons, lambda node: shell.mon_in_quorum(node))
         if outside := {*mons.names} - inside:
             return no(f"the mons of {_list(outside)} are not in quorum")
         teller = next(iter(mons))

@@ -7,7 +7,7 @@ from contextlib import suppress
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.cluster import FRESH, Manager
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 
 
 def wrong_clock(observer: Observer, manager: Manager, node: str) -> str:
@@ -23,7 +23,7 @@ def wrong_clock(observer: Observer, manager: Manager, node: str) -> str:
     for name, stamp in stamps:
         if abs(stamp - now) > FRESH and name in site.nodes.names:
             with suppress(SiteError):
-                ahead = site.nodes[name].clock_offset(site.clock.deadline(READ))
+                ahead = site.nodes[name].clock_offset()
                 if abs(ahead.offset) - ahead.error > FRESH / 2:
                     way = "ahead of" if ahead.offset > 0 else "behind"
                     return f"the clock of {name} is {abs(ahead.offset):.0f} s {way} ours"

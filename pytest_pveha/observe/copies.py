@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from pytest_pveha.clock import Instant
+from pytest_pveha.clock import READ, Instant
 from pytest_pveha.errors import NotMet, PreflightRefused, SiteError
 from pytest_pveha.handles import guest_process
 from pytest_pveha.handles.agent import AgentAway
@@ -15,7 +15,7 @@ from pytest_pveha.handles.guest import Guest
 from pytest_pveha.handles.isolation import addresses, foreign_volumes, hazards, open_links
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, expectation
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.finding import carrying, define
 
 _DISK = re.compile(r"(?:scsi|virtio|sata|ide|mp)\d+|rootfs")
@@ -50,16 +50,16 @@ class RestoredCopy:
 
 def original(observer: Observer, guest: Guest) -> Original:
     """Return the guest as it is now. SiteError if a part of it cannot be read."""
-    site, deadline = observer.site, observer.site.clock.deadline
-    rows = site.cluster.guests(deadline(READ))
+    site = observer.site
+    rows = site.cluster.guests()
     if guest.sid not in rows:
         raise SiteError(f"{guest.sid} is not there")
     node = rows[guest.sid].node
-    settings = site.copies.settings(guest.sid, node, deadline(READ))
+    settings = site.copies.settings(guest.sid, node)
     if settings is None:
         raise SiteError(f"{guest.sid} has no configuration on {node}")
     disks = {key: value for key, value in settings.items() if _DISK.fullmatch(key)}
-    pid = guest_process.pid(site.nodes[node], guest.sid, deadline(READ))
+    pid = guest_process.pid(site.nodes[node], guest.sid)
     return Original(node, settings.get("digest", ""), pid, disks)
 
 
@@ -68,7 +68,7 @@ def age(observer: Observer, backup: Backup) -> tuple[float, float]:
     seconds."""
     site, clock = observer.site, observer.site.clock
     asked: Instant = clock.now()
-    offsets = [node.clock_offset(clock.deadline(READ)) for node in site.nodes]
+    offsets = [node.clock_offset() for node in site.nodes]
     answered = clock.now()
     behind, ahead = (
         min(offset.offset - offset.error for offset in offsets),
@@ -106,14 +106,14 @@ def restored(copy: RestoredCopy) -> Condition:
     """
 
     def ask(observer: Observer) -> Answer:
-        site, deadline = observer.site, observer.site.clock.deadline
-        tasks = site.copies.restores(copy.sid, copy.node, copy.since, deadline(READ))
+        site = observer.site
+        tasks = site.copies.restores(copy.sid, copy.node, copy.since)
         if not tasks:
             return no(f"no restore to {copy.sid} is there on {copy.node}")
         last = tasks[0]
         if last.succeeded:
             return yes(f"the restore to {copy.sid} ended {last.ended}")
-        log = site.copies.log(last.upid, copy.node, deadline(READ))
+        log = site.copies.log(last.upid, copy.node)
         progress = next((line for line in reversed(log) if line and not line.startswith("TASK ERROR")), "")
         if last.running:
             return no(f"the restore to {copy.sid} runs: {progress[:100]}")
@@ -138,7 +138,7 @@ def unlocked(copy: RestoredCopy) -> Condition:
     """The copy is not locked, so that it can be started."""
 
     def ask(observer: Observer) -> Answer:
-        settings = observer.site.copies.settings(copy.sid, copy.node, observer.site.clock.deadline(READ))
+        settings = observer.site.copies.settings(copy.sid, copy.node)
         if settings is None:
             return no(f"{copy.sid} is not there")
         lock = settings.get("lock", "")
@@ -154,7 +154,7 @@ def runs(copy: RestoredCopy) -> Condition:
     """The copy's process runs."""
 
     def ask(observer: Observer) -> Answer:
-        ages = observer.site.nodes[copy.node].processes(observer.site.clock.deadline(READ)).ages
+        ages = observer.site.nodes[copy.node].processes().ages
         if copy.sid in ages:
             return yes(f"{copy.sid} runs on {copy.node}")
         return no(f"no process of {copy.sid} on {copy.node}")
@@ -172,7 +172,7 @@ def answers_inside(copy: RestoredCopy) -> Condition:
 
     def ask(observer: Observer) -> Answer:
         try:
-            observer.site.inside(copy.sid, copy.node).ping(observer.site.clock.deadline(READ))
+            observer.site.inside(copy.sid, copy.node).ping()
         except AgentAway as away:
             return cant_tell(str(away)) if NO_AGENT in str(away) else no(str(away))
         return yes(f"{copy.sid} answers inside")
@@ -202,8 +202,8 @@ def keep_apart(observer: Observer, copy: RestoredCopy) -> None:
 
 def reaches(observer: Observer, copy: RestoredCopy, settings: Mapping[str, str]) -> list[str]:
     """Say how the copy could disturb its original or other machines; empty if it cannot."""
-    site, deadline = observer.site, observer.site.clock.deadline
-    theirs = site.copies.settings(copy.of.sid, copy.original.node, deadline(READ)) or {}
+    site = observer.site
+    theirs = site.copies.settings(copy.of.sid, copy.original.node) or {}
     reasons = [f"{card} is up" for card in open_links(settings)]
     reasons += [f"{key} is set" for key in hazards(settings)]
     reasons += [f"{key} ({volume}) isn't its own volume" for key, volume in _foreign(observer, copy, settings).items()]
@@ -213,7 +213,7 @@ def reaches(observer: Observer, copy: RestoredCopy, settings: Mapping[str, str])
         reasons.append(f"our tag is not on it ({settings.get('tags', 'none')})")
     if "smbios1" in settings and settings["smbios1"] == theirs.get("smbios1"):
         reasons.append("its UUID is the original's")
-    if copy.sid in site.cluster.ha_rules(deadline(READ)).resources:
+    if copy.sid in site.cluster.ha_rules().resources:
         reasons.append("HA manages it")
     return reasons
 
@@ -226,13 +226,13 @@ def _foreign(observer: Observer, copy: RestoredCopy, settings: Mapping[str, str]
     site, drives = observer.site, foreign_volumes(settings, copy.sid)
     if not drives or site.backups is None or (terms := site.backups.block.restore) is None:
         return drives
-    own = site.backups.disks(terms.storage, copy.sid, copy.node, site.clock.deadline(READ))
+    own = site.backups.disks(terms.storage, copy.sid, copy.node)
     return {key: volume for key, volume in drives.items() if volume not in own}
 
 
 def settings_of(observer: Observer, copy: RestoredCopy) -> dict[str, str]:
     """Return the copy's configuration."""
-    settings = observer.site.copies.settings(copy.sid, copy.node, observer.site.clock.deadline(READ))
+    settings = observer.site.copies.settings(copy.sid, copy.node)
     if settings is None:
         raise SiteError(f"{copy.sid} is not there on {copy.node}")
     return settings

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.cluster import Manager, Service
 from pytest_pveha.handles.guest import Guests, Nodes
@@ -13,7 +13,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.clocks import wrong_clock
 from pytest_pveha.observe.condition import Condition, each_of, expectation
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.traces import read_tasks
 from pytest_pveha.observe.watchers.witness import WITNESS_TIMEOUT
 from pytest_pveha.terms.changes import Change, Traces, who_did
@@ -213,7 +213,7 @@ def find_in_journals(observer: Observer, nodes: Nodes, text: str) -> Answer:
 
 def _clock_trouble(observer: Observer, node: Node) -> list[str]:
     """Say why the node's journal cannot be searched by our time: its clock differs too much from ours."""
-    offset = node.clock_offset(observer.site.clock.deadline(READ))
+    offset = node.clock_offset()
     if abs(offset.offset) - offset.error <= ASTRAY:
         return []
     return [
@@ -234,7 +234,7 @@ class HaRefusals:
         if now - self._read_at.get(node.name, -REREAD) >= REREAD:
             self._read_at[node.name] = now
             try:
-                lines = node.journal(observer.incident.since, ("pve-ha-lrm",), observer.site.clock.deadline(READ))
+                lines = node.journal(observer.incident.since, ("pve-ha-lrm",))
             except SiteError:
                 return ""
             for task, status in (match.groups() for line in lines if (match := _TASK_ENDED.search(line.text))):
@@ -278,7 +278,7 @@ def _new(observer: Observer, manager: Manager) -> list[str]:
     A new resource is ``queued`` until a master has seen it. If it is to be stopped, it is then in ``request_stop`` for
     a round (pve-ha-manager 5.2, Manager.pm, manage, and API2/HA/Status.pm).
     """
-    wanted = observer.site.cluster.wanted(observer.site.clock.deadline(READ))
+    wanted = observer.site.cluster.wanted()
     states = {
         sid: manager.services[sid].state if sid in manager.services else "queued"
         for sid, state in wanted.items()
@@ -373,12 +373,12 @@ def quorum_whole(but: frozenset[str] = frozenset()) -> Condition:
         others = [node for node in site.nodes if node.name not in but]
         for node in others:
             if node.name not in site.cluster.endpoints:  # the inventory need not name every node as an endpoint
-                votes = node.votes(site.clock.deadline(READ))
+                votes = node.votes()
                 few = (votes.nodes or 0) < len(others) if but else votes.total < votes.expected
                 if not votes.quorate or few:
                     return no(f"{node.name} says: quorate {votes.quorate}, {votes.total} of {votes.expected} votes")
                 continue
-            membership = site.cluster.membership(site.clock.deadline(READ), at=node.name)
+            membership = site.cluster.membership(at=node.name)
             listed = {**dict.fromkeys(site.nodes.names, False), **membership.online}
             missing = sorted(name for name, there in listed.items() if not there and name not in but)
             if not membership.quorate or missing:

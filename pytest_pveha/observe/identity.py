@@ -14,11 +14,12 @@ from contextlib import suppress
 from pathlib import Path
 from uuid import UUID
 
+from pytest_pveha.clock import READ
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.bmc import PowerOnly, sockets
 from pytest_pveha.handles.node import BmcIdentity, Node
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.reachable import answering
 
 BMC = 20.0

@@ -6,7 +6,7 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import ProtocolError, SiteError
 from pytest_pveha.handles.logs import Marker, journal_begins, read_and_mark, whole_journal
 from pytest_pveha.handles.node import ClockOffset, JournalLine, Node
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 
 JOURNAL_TIMEOUT = 60.0
 """Seconds for one node's journal, which may be of hours."""
@@ -67,7 +67,7 @@ class Journals:
     def _unmarked(self, node: Node) -> list[JournalLine]:
         """Return the same for a test that breaks nothing, which only reads."""
         clock = self._observer.site.clock
-        offset = node.clock_offset(clock.deadline(READ))
+        offset = node.clock_offset()
         since = self.since + offset.offset - offset.error
         lines = whole_journal(node, since, clock.deadline(JOURNAL_TIMEOUT))
         if journal_begins(node, clock.deadline(JOURNAL_TIMEOUT)) > since + 2 * offset.error:

@@ -7,7 +7,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.observe import ha
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, expectation
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 
 _ASKED = "got shutdown request with shutdown policy"
 _CLOSED = "watchdog closed (disabled)"
@@ -46,7 +46,7 @@ def closed_its_watchdog(victim: Node) -> Condition:
     """The node's LRM closed its watchdog during the shutdown, so the node was not reset."""
 
     def ask(observer: Observer) -> Answer:
-        lines = victim.journal(observer.incident.since, ("pve-ha-lrm",), observer.site.clock.deadline(READ))
+        lines = victim.journal(observer.incident.since, ("pve-ha-lrm",))
         asked = [number for number, line in enumerate(lines) if _ASKED in line.text]
         if not asked:
             return cant_tell(f"the journal of {victim.name} does not say that its LRM was asked to go")
@@ -73,7 +73,7 @@ def empty(node: Node) -> Condition:
         running = sorted(observer.processes(node).ages.keys() & {*observer.site.guests.sids})
         if left or running:
             return no(f"still on {node.name}: {', '.join(dict.fromkeys([*left, *running]))}")
-        if node.watchdog_has_clients(observer.site.clock.deadline(READ)) and view.manager.master != node.name:
+        if node.watchdog_has_clients() and view.manager.master != node.name:
             return no(f"{node.name} is empty, and its watchdog is still held open")
         return yes(f"{node.name} is empty")
 
@@ -87,7 +87,7 @@ def votes(node: Node) -> Condition:
     """The node says itself that it is quorate and counts every vote."""
 
     def ask(observer: Observer) -> Answer:
-        seen = node.votes(observer.site.clock.deadline(READ))
+        seen = node.votes()
         saw = f"{node.name} says: quorate {seen.quorate}, {seen.total} of {seen.expected} votes"
         return yes(saw) if seen.quorate and seen.total == seen.expected else no(saw)
 

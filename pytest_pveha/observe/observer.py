@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 
+from pytest_pveha.clock import READ as READ  # extensions import it from here
 from pytest_pveha.clock import SECOND, Instant
 from pytest_pveha.errors import EvidenceError, NoProxmox, SiteError
 from pytest_pveha.handles.cluster import Manager, Membership
@@ -21,10 +22,6 @@ from pytest_pveha.record.journal import Write
 from pytest_pveha.record.kinds import Seen
 from pytest_pveha.terms.changes import Cause, Change
 from pytest_pveha.terms.placement import Placement, seen_name
-
-READ = 10.0
-"""Seconds any single reading may take. Around a membership change the API can hang for more than five
-(measured on a PVE 9.1.9 control plane), which is no outage."""
 
 UNSEEN = 10 * SECOND
 """Nanoseconds after which a wait looks at the whole site, whatever it waits for, so that witnesses are asked."""
@@ -219,7 +216,7 @@ class Observer:
     def votes(self, node: Node) -> Votes:
         """Read and note the votes as the node's own corosync counts them."""
         asked = self.site.clock.now()
-        votes = node.votes(self.site.clock.deadline(READ))
+        votes = node.votes()
         self.note(seen_name("quorate", node=node.name), _word(votes.quorate), asked, self.site.clock.now(), "ssh")
         return votes
 

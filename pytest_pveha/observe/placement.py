@@ -8,7 +8,7 @@ from pytest_pveha.handles.guest import Guests, Nodes
 from pytest_pveha.handles.ha_homes import company, rightful
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, expectation
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 
 _RUNNING = ("started", "migrate", "freeze")
 """States in which the HA manager keeps a service running."""
@@ -28,7 +28,7 @@ def by_the_rules(guests: Guests) -> Condition:
         if view.membership is None or view.manager is None:
             return view.unseen()
         online = [name for name, there in view.membership.online.items() if there]
-        rules = observer.site.cluster.ha_rules(observer.site.clock.deadline(READ))
+        rules = observer.site.cluster.ha_rules()
         where = {sid: row.node for sid, row in view.manager.services.items() if row.state == "started"}
         absent = sorted(sid for sid in guests.sids if sid not in where)
         if absent:
@@ -72,11 +72,11 @@ def within_memory(nodes: Nodes) -> Condition:
     """
 
     def ask(observer: Observer) -> Answer:
-        cluster, deadline = observer.site.cluster, observer.site.clock.deadline
-        has = cluster.memory(deadline(READ))
-        services = cluster.manager(deadline(READ)).services
+        cluster = observer.site.cluster
+        has = cluster.memory()
+        services = cluster.manager().services
         promised = dict.fromkeys(nodes.names, 0)
-        for sid, guest in cluster.guests(deadline(READ)).items():
+        for sid, guest in cluster.guests().items():
             service = services.get(sid)
             runs = guest.status == "running" if service is None else service.state in _RUNNING
             where = guest.node if service is None else service.node

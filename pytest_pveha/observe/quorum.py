@@ -11,7 +11,7 @@ from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, yes
 from pytest_pveha.observe.condition import Condition, expectation
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 
 PROBE = "/etc/pve/priv/pveha-write-probe"
 """A file that is written and removed again, to see whether a node may write. Only root can read files there."""
@@ -50,7 +50,7 @@ def _all_say(nodes: Nodes, *, quorate: bool) -> Condition:
         observer.look()
         counts = []
         for node in nodes:
-            quorum = corosync.quorum(node, observer.site.clock.deadline(READ))
+            quorum = corosync.quorum(node)
             counts.append(f"{node.name} {quorum.total} of {quorum.expected} votes, {quorum.quorum} needed")
             if quorum.quorate is not quorate:
                 return no(
@@ -75,7 +75,7 @@ def refuses_writes(nodes: Nodes) -> Condition:
             return not_there()
         for node in nodes:
             try:
-                refusal = corosync.write_refused(node, PROBE, observer.site.clock.deadline(READ))
+                refusal = corosync.write_refused(node, PROBE)
             except SiteError:
                 observer.boot_id(node, GLANCE)
                 if _new_boot(observer, node, _began(observer)):
@@ -131,7 +131,7 @@ def _new_boot(observer: Observer, node: Node, began: int) -> bool:
 def _why(observer: Observer, node: Node) -> str:
     """Say that the node's journal has the watchdog's last line, if that survived the reset."""
     try:
-        lines = node.journal(observer.incident.since, ("watchdog-mux",), observer.site.clock.deadline(READ))
+        lines = node.journal(observer.incident.since, ("watchdog-mux",))
     except SiteError:
         return ""
     return ", its journal: watchdog expired" if any(_BITTEN in line.text for line in lines) else ""
@@ -160,8 +160,7 @@ def one_side(one: Nodes, other: Nodes) -> Condition:
 
 
 def _quorate(observer: Observer, nodes: Nodes) -> dict[str, bool]:
-    deadline = observer.site.clock.deadline
-    return {node.name: corosync.quorum(node, deadline(READ)).quorate for node in nodes}
+    return {node.name: corosync.quorum(node).quorate for node in nodes}
 
 
 @expectation(
@@ -230,7 +229,7 @@ def _device(nodes: Nodes, *, votes: bool) -> Condition:
         observer.look()
         counts = []
         for node in nodes:
-            quorum = corosync.quorum(node, observer.site.clock.deadline(READ))
+            quorum = corosync.quorum(node)
             if quorum.device is None:
                 return no(f"{node.name} lists no quorum device") if votes else cant_tell(f"{node.name} lists none")
             counts.append(
@@ -253,7 +252,7 @@ def device_missed(nodes: Nodes) -> Condition:
 
     def ask(observer: Observer) -> Answer:
         observer.look()
-        states = {node.name: corosync.device_state(node, observer.site.clock.deadline(READ)) for node in nodes}
+        states = {node.name: corosync.device_state(node) for node in nodes}
         if blind := [name for name, state in states.items() if state == "Connected"]:
             return no(f"{', '.join(blind)} says that it is connected")
         return yes("; ".join(f"{name}: {state}" for name, state in states.items()))
@@ -272,7 +271,7 @@ def links_up(nodes: Nodes) -> Condition:
     def ask(observer: Observer) -> Answer:
         observer.look()
         for node in nodes:
-            for link, peers in corosync.links(node, observer.site.clock.deadline(READ)).items():
+            for link, peers in corosync.links(node).items():
                 if not peers or not all(peers.values()):
                     return no(f"{node.name} does not call link {link} connected to everybody")
         return yes("every link is up from every node's view")
@@ -291,7 +290,7 @@ def link_up(nodes: Nodes, link: int) -> Condition:
     def ask(observer: Observer) -> Answer:
         observer.look()
         for node in nodes:
-            peers = corosync.links(node, observer.site.clock.deadline(READ)).get(link, {})
+            peers = corosync.links(node).get(link, {})
             if not peers or not all(peers.values()):
                 return no(f"{node.name} does not call link {link} connected to everybody")
         return yes(f"link {link} is up from every node's view")
@@ -305,11 +304,11 @@ def _names(nodes: Nodes) -> str:
 
 def links_down(observer: Observer, nodes: Nodes, to: Nodes | None = None) -> list[str]:
     """Return which corosync links of these nodes are down, in words. With ``to``, only links to those nodes count."""
-    site, deadline = observer.site, observer.site.clock.deadline
-    named = {number: name for name, number in site.cluster.node_ids(deadline(READ)).items()}
+    site = observer.site
+    named = {number: name for name, number in site.cluster.node_ids().items()}
     down = []
     for node in nodes:
-        for link, peers in corosync.links(node, deadline(READ)).items():
+        for link, peers in corosync.links(node).items():
             lost = [named.get(peer, f"node {peer}") for peer, up in sorted(peers.items()) if not up]
             if lost := [name for name in lost if to is None or name in to.names]:
                 down.append(f"link {link} of {node.name} to {', '.join(lost)}")

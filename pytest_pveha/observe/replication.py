@@ -6,7 +6,7 @@ import math
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.handles import replication
 from pytest_pveha.handles.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.replicas import Replicas
@@ -15,7 +15,7 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.observe import ha
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, each_of, expectation
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.kinds import Seen
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.placement import seen_name
@@ -85,14 +85,14 @@ def started_from(replicas: Replicas) -> Condition:
             return view.unseen()
         sources = []
         site = observer.site
-        may = site.cluster.ha_rules(site.clock.deadline(READ)).candidates() if replicas else {}
+        may = site.cluster.ha_rules().candidates() if replicas else {}
         for guest in replicas:
             where = manager.services[guest.sid].node if guest.sid in manager.services else ""
             if where not in observer.site.nodes or where == replicas.homes[guest.sid]:
                 return no(f"{guest.sid} is not on another node yet")
             node = observer.site.nodes[where]
             vmid = GuestId.of(guest.sid).vmid
-            every = replication.snapshots(node, observer.site.clock.deadline(READ))
+            every = replication.snapshots(node)
             # a snapshot that was made since the fault is of the guest as it runs now
             snapshots = replication.newest(replicas.before(every, observer.incident.broken_at), vmid)
             if not snapshots:
@@ -128,7 +128,7 @@ def turned_round(replicas: Replicas) -> Condition:
         for guest in replicas:
             where, home = manager.services[guest.sid].node, replicas.homes[guest.sid]
             vmid = GuestId.of(guest.sid).vmid
-            jobs = observer.site.replication.on(where, observer.site.clock.deadline(READ)).values()
+            jobs = observer.site.replication.on(where).values()
             if not any(job.vmid == vmid and job.target == home for job in jobs):
                 wrong.append(f"{where} has no job that replicates {guest.sid} to {home}")
         return no("; ".join(wrong)) if wrong else yes("every job goes back to where its guest was")
@@ -158,10 +158,10 @@ def synced(replicas: Replicas, *, trigger: bool = False) -> Condition:
         queued: list[str] = []
         for guest in replicas:
             node = observer.site.nodes[manager.services[guest.sid].node]
-            offset = node.clock_offset(observer.site.clock.deadline(READ)).offset
+            offset = node.clock_offset().offset
             since, now = first[0] + offset + 1, first[-1] + offset  # a job's times are whole seconds, rounded down
             vmid = GuestId.of(guest.sid).vmid
-            jobs = observer.site.replication.on(node.name, observer.site.clock.deadline(READ)).values()
+            jobs = observer.site.replication.on(node.name).values()
             mine = [job for job in jobs if job.vmid == vmid and not job.disabled]
             replicas.hear(guest.sid, node.name, mine)
             late += [f"{guest.sid} has no job on {node.name}"] * (not mine)

@@ -15,7 +15,7 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.layout import DEVICE, Ways
 from pytest_pveha.handles.link_latency import PING_TIMEOUT, Echoes, LinkLatency, echoes, latencies
 from pytest_pveha.handles.node import Node
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.kinds import Echo
 
 COUNT = 400
@@ -79,7 +79,7 @@ class _Survey:
     def _ask_all(self, node: Node, targets: list[str]) -> None:
         deadline = self.observer.site.clock.deadline
         try:
-            self.ring[node.name] = latencies(node, deadline(READ))
+            self.ring[node.name] = latencies(node)
         except SiteError:  # corosync's own figures are then missing
             self.ring[node.name] = {}
         for target in targets:
@@ -103,8 +103,8 @@ def measure(observer: Observer, ways: Ways) -> None:
     device's machine."""
     site = observer.site
     begin = site.clock.now()
-    addresses = {**site.cluster.ring_addresses(site.clock.deadline(READ)), DEVICE: (site.layout.device,)}
-    ids = site.cluster.node_ids(site.clock.deadline(READ))
+    addresses = {**site.cluster.ring_addresses(), DEVICE: (site.layout.device,)}
+    ids = site.cluster.node_ids()
     survey = _Survey(observer, addresses)
     survey.run([*ways.between, *ways.to_device])
     for asked in survey.asked:

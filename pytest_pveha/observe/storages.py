@@ -10,7 +10,7 @@ from pytest_pveha.handles.storage_server import Served
 from pytest_pveha.handles.storages import HOLDS_GUESTS
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, expectation
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.kinds import Seen
 from pytest_pveha.terms.guest_id import GuestId
 
@@ -91,7 +91,7 @@ def errors_read(guests: Guests) -> Condition:
             if service is None or not GuestId.of(guest.sid).is_vm:
                 continue
             begin = observer.site.clock.now()
-            failed = observer.site.cluster.failed_requests(guest.sid, service.node, observer.site.clock.deadline(READ))
+            failed = observer.site.cluster.failed_requests(guest.sid, service.node)
             ended = observer.site.clock.now().mono
             seen = Seen(f"failed_requests/{guest.sid}", None, str(failed), begin.mono, ended, "api, blockstat")
             seen.write_to(observer.write)

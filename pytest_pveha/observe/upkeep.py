@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.cluster import Manager
 from pytest_pveha.handles.guest import Guests, Nodes
@@ -11,7 +11,7 @@ from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.clocks import wrong_clock
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.ha import under_way
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.terms.placement import Placement
 

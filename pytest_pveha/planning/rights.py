@@ -15,7 +15,7 @@ from pytest_pveha.handles.guest import Guest
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.answer import Answer, no, yes
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.planning.answer import PreflightAnswer, answer_to
 from pytest_pveha.readiness.backups import protected
 from pytest_pveha.terms.guest_id import GuestId
@@ -58,7 +58,7 @@ def _line(what: str, site: Site, needed: Callable[[], Iterable[Right]], *, block
 
 def _needed(site: Site, needed: frozenset[Right]) -> Answer:
     paths = sorted({path for path, _ in needed})
-    held = {path: site.cluster.privileges(path, site.clock.deadline(READ)) for path in paths}
+    held = {path: site.cluster.privileges(path) for path in paths}
     if missing := lacking(held, needed):
         return no(missing)
     return yes(", ".join(sorted({privilege.partition("|")[0] for _, privilege in needed})) or "nothing is needed")
@@ -69,12 +69,11 @@ def _always(site: Site) -> Iterator[Right]:
 
     PVE's lists omit guests that our token may not see, but the inventory and HA name them.
     """
-    deadline = site.clock.deadline
-    guests = site.cluster.guests(deadline(READ))
+    guests = site.cluster.guests()
     yield from needs(guests, Reach(frozenset(site.nodes.names)))
     for name in site.nodes.names:
         yield f"/nodes/{name}", "Sys.Audit"
-    managed = site.cluster.ha_rules(deadline(READ)).resources
+    managed = site.cluster.ha_rules().resources
     for sid in {*guests, *managed, *site.guests.sids}:
         yield _path(sid), "VM.Audit"
     for sid in {*managed, *site.guests.sids} - guests.keys():
@@ -82,12 +81,11 @@ def _always(site: Site) -> Iterator[Right]:
 
 
 def _hardware(site: Site) -> Iterator[Right]:
-    deadline = site.clock.deadline
-    rows = site.cluster.guests(deadline(READ))
+    rows = site.cluster.guests()
     for sid in site.guests.sids:
         if sid not in rows:  # the answer before reports it
             continue
-        hardware = site.cluster.hardware(sid, rows[sid].node, deadline(READ))
+        hardware = site.cluster.hardware(sid, rows[sid].node)
         for storage in {drive.storage for drive in hardware.drives if drive.storage}:
             yield f"/storage/{storage}", _SEES_STORAGE
         for kind, name in hardware.mapped:
@@ -100,26 +98,26 @@ def _on(guests: Iterable[Guest], privilege: str) -> set[Right]:
 
 def _backups(observer: Observer, backups: Backups) -> Answer:
     guests = [guest.sid for guest in protected(observer)]
-    hidden = backups.hidden(guests, observer.site.clock.deadline(READ))
+    hidden = backups.hidden(guests)
     return no(unseen(hidden)) if hidden else yes(f"those of {len(guests)} guests")
 
 
 def _restores(observer: Observer, backups: Backups) -> Answer:
     """Check each guest's newest backup: the rights for a restore depend on the configuration in the backup."""
-    site, deadline = observer.site, observer.site.clock.deadline
+    site = observer.site
     terms = backups.block.restore
     assert terms is not None
-    rows = site.cluster.guests(deadline(READ))
+    rows = site.cluster.guests()
     refused: dict[str, list[str]] = {}
     count = 0
     for guest in protected(observer):
         node = terms.node or (rows[guest.sid].node if guest.sid in rows else next(iter(site.nodes.names)))
-        if not (backups_of := backups.of(guest.sid, node, deadline(READ))):
+        if not (backups_of := backups.of(guest.sid, node)):
             continue  # ask_backups() reports guests without a backup
         copy = str(GuestId(GuestId.of(guest.sid).kind, str(terms.ids[0])))
-        if backups_of[0].key and not backups.key_on(site.nodes[node], deadline(READ)):
+        if backups_of[0].key and not backups.key_on(site.nodes[node]):
             raise SiteError(f"the backup of {guest.sid} is encrypted, and {node} has no key to read its configuration")
-        settings = backups.settings(backups_of[0], node, deadline(READ))
+        settings = backups.settings(backups_of[0], node)
         inside = AGENT_USED if guest.canary or terms.checksum_file else AGENT_ASKED
         if why := not_restorable(site, settings, copy, terms.storage, inside):
             refused.setdefault(why, []).append(guest.sid)

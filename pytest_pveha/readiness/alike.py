@@ -8,7 +8,7 @@ from __future__ import annotations
 from pytest_pveha.handles import watchdog
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.observe.answer import Answer, not_there, unless, yes
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.upkeep import same_version
 from pytest_pveha.readiness.check import by_subject, check, check_of_nodes
 from pytest_pveha.readiness.placed import Places, wherever_allowed
@@ -41,10 +41,10 @@ def _versions(observer: Observer, nodes: Nodes) -> Answer:
 )
 def _watchdogs(observer: Observer, nodes: Nodes) -> Answer:
     """A site that configured a hardware watchdog relies on it when a kernel hangs. softdog hangs with the kernel."""
-    site, deadline = observer.site, observer.site.clock.deadline
+    site = observer.site
     if not site.cluster.proxmox:
         return not_there()
-    found = {node.name: watchdog.running_and_wanted(node, deadline(READ)) for node in nodes}
+    found = {node.name: watchdog.running_and_wanted(node) for node in nodes}
     wrong = [
         _watchdogs.code(name, f"it is configured for {wanted}", driver=wanted)
         for name, (runs, wanted) in found.items()
@@ -73,16 +73,16 @@ def _processors(observer: Observer) -> Answer:
 
 
 def _alike(observer: Observer, may: Places) -> Answer:
-    site, deadline = observer.site, observer.site.clock.deadline
+    site = observer.site
     view = observer.look()
     if view.manager is None:
         return view.unseen()
-    able = {name: site.cluster.processor(name, deadline(READ))[1] for name in site.nodes.names}
+    able = {name: site.cluster.processor(name)[1] for name in site.nodes.names}
     wrong = []
     for sid in sorted({*site.guests.sids} & view.manager.services.keys()):
         home = view.manager.services[sid].node
         if home in able:
-            used = able[home] & site.cluster.hardware(sid, home, deadline(READ)).inherited
+            used = able[home] & site.cluster.hardware(sid, home).inherited
             for name in sorted(may.get(sid, able.keys()) & able.keys()):
                 if lacking := sorted(used - able[name]):
                     wrong.append((sid, f"{name} lacks features of {home} ({', '.join(lacking)})"))

@@ -6,12 +6,13 @@ from collections.abc import Iterable, Mapping
 from ipaddress import ip_address
 from itertools import chain
 
+from pytest_pveha.clock import READ
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.backups import Backup, Backups, unseen
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.handles.pbs import AUDIT, may_restore
 from pytest_pveha.observe.answer import Answer, cant_tell, no, unless, wrong, yes
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Check, by_subject, check
 from pytest_pveha.terms.finding import Finding, define
 
@@ -90,13 +91,13 @@ def _recent(observer: Observer) -> Answer:
 def _whole(observer: Observer) -> Answer:
     """A backup without a disk is listed, verified and restored like any other, but the restored guest lacks the
     disk."""
-    site, deadline = observer.site, observer.site.clock.deadline
-    rows = site.cluster.guests(deadline(READ))
+    site = observer.site
+    rows = site.cluster.guests()
     left_out = []
     for guest in protected(observer):
         if guest.sid not in rows:
             return cant_tell(f"{guest.sid} is not shown by the API")
-        drives = site.cluster.hardware(guest.sid, rows[guest.sid].node, deadline(READ)).drives
+        drives = site.cluster.hardware(guest.sid, rows[guest.sid].node).drives
         left_out += [
             (guest.sid, f"{drive.key} ({drive.volume})") for drive in drives if not (drive.backed_up or drive.medium)
         ]
@@ -150,9 +151,7 @@ def _key(observer: Observer) -> Answer:
         if hidden := _hidden(observer, backups, newest):
             return cant_tell(hidden)
         return yes("no backup is encrypted, so none needs a key")
-    without = [
-        node.name for node in observer.site.nodes if not backups.key_on(node, observer.site.clock.deadline(READ))
-    ]
+    without = [node.name for node in observer.site.nodes if not backups.key_on(node)]
     if without:
         return no(f"there is no key on {', '.join(without)}")
     return yes("every node has the key; only the key's owner knows whether a copy exists elsewhere")
@@ -170,7 +169,7 @@ def _key(observer: Observer) -> Answer:
 def _covered(observer: Observer) -> Answer:
     """Every guest that HA manages, in the inventory or not, has a backup."""
     backups, newest = _newest(observer)
-    managed = observer.site.cluster.ha_rules(observer.site.clock.deadline(READ)).resources
+    managed = observer.site.cluster.ha_rules().resources
     absent, hidden = _missing(observer, backups, sorted(managed), newest)
     good = yes(f"{len(managed)} HA guests, each backed up")
     return unless(map(_covered.code, absent), cant_tell(hidden) if hidden else good)
@@ -189,13 +188,13 @@ def outside(observer: Observer) -> Answer:
     """Identify the backup server by the MAC address that the nodes see for it on the network."""
     site, deadline = observer.site, observer.site.clock.deadline
     assert site.backups is not None
-    storage = site.backups.storage(deadline(READ))
+    storage = site.backups.storage()
     if not (server := storage.get("server", "")):
         where = f"storage {site.backups.block.storage} (type {storage.get('type', 'unknown')})"
         return wrong(PLACE_UNKNOWN("", f"{where} names no server"))
-    guests = site.cluster.guests(deadline(READ))
+    guests = site.cluster.guests()
     named = sorted(sid for sid, row in guests.items() if row.name and row.name == server.partition(".")[0])
-    online = site.cluster.membership(deadline(READ)).online
+    online = site.cluster.membership().online
     # a removed node may have left its guests' files behind (/etc/pve/nodes), and no node answers for them
     asked = {sid: row for sid, row in guests.items() if online.get(row.node)}
     macs = site.cluster.guest_identities(lambda: deadline(READ), asked)
@@ -250,21 +249,21 @@ def _missing(
 ) -> tuple[list[str], str]:
     """Return which of these guests have no backup, and why our token can't see those of others (empty if it can)."""
     missing = [sid for sid in sids if sid not in newest]
-    hidden = backups.hidden(missing, observer.site.clock.deadline(READ))
+    hidden = backups.hidden(missing)
     return [sid for sid in missing if sid not in hidden], unseen(hidden) if hidden else ""
 
 
 def _every(observer: Observer, backups: Backups) -> Iterable[Backup]:
     """Return the list of the first node that answers; if each node has its own backups, those of all, newest first."""
     site = observer.site
-    if not backups.shared(site.clock.deadline(READ)):
-        storage = site.storages.defined(site.clock.deadline(READ))[backups.block.storage]
-        lists = [backups.every(node, site.clock.deadline(READ)) for node in site.nodes.names if storage.on(node)]
+    if not backups.shared():
+        storage = site.storages.defined()[backups.block.storage]
+        lists = [backups.every(node) for node in site.nodes.names if storage.on(node)]
         return sorted(chain(*lists), key=lambda backup: -backup.taken)
     trouble: SiteError | None = None
     for node in observer.site.nodes.names:
         try:
-            return backups.every(node, observer.site.clock.deadline(READ))
+            return backups.every(node)
         except SiteError as error:
             trouble = error
     raise trouble or SiteError("there is no node")
@@ -284,11 +283,11 @@ def server_agrees(observer: Observer) -> Answer:
     site = observer.site
     if site.pbs is None:
         return cant_tell("the inventory doesn't say how to reach the backup server; add backup.pbs")
-    if AUDIT not in site.pbs.rights(site.clock.deadline(READ)):
+    if AUDIT not in site.pbs.rights():
         return cant_tell(f"our token has no {AUDIT} there, so the server lists only the token's own backups")
     backups, newest = _newest(observer)
-    owner = backups.storage(site.clock.deadline(READ)).get("username", "")
-    there = {(copy.sid, copy.taken): copy for copy in site.pbs.snapshots(site.clock.deadline(READ))}
+    owner = backups.storage().get("username", "")
+    there = {(copy.sid, copy.taken): copy for copy in site.pbs.snapshots()}
     absent, hidden = _missing(observer, backups, [guest.sid for guest in protected(observer)], newest)
     found = [NO_BACKUP(sid) for sid in absent]
     for guest in protected(observer):

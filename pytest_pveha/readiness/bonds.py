@@ -11,7 +11,7 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles import bonds, corosync
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.observe.answer import Answer, cant_tell, unless, wrong, yes
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import by_subject, check, check_of_nodes
 from pytest_pveha.terms.finding import define
 
@@ -46,7 +46,7 @@ def _lost_links(observer: Observer) -> Answer:
     lost, unmonitored, single, there = [], [], [], []
     for node in observer.site.nodes:
         try:
-            node_bonds = bonds.bonds(node, observer.site.clock.deadline(READ))
+            node_bonds = bonds.bonds(node)
         except SiteError as error:
             return cant_tell(str(error))
         for bond in node_bonds:
@@ -77,13 +77,12 @@ def _lost_links(observer: Observer) -> Answer:
 )
 def _partners(observer: Observer, nodes: Nodes) -> Answer:
     """Each bond with LACP notices a silent partner before corosync forms a membership without the node."""
-    clock = observer.site.clock
-    ring = corosync.ring(observer.site.cluster, clock.deadline(READ))
+    ring = corosync.ring(observer.site.cluster)
     limit = ring.token + ring.consensus
     late, negotiated, others = [], [], []
     for node in nodes:
         try:
-            node_bonds = bonds.bonds(node, clock.deadline(READ))
+            node_bonds = bonds.bonds(node)
         except SiteError as error:
             return cant_tell(str(error))
         for bond in node_bonds:

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from pytest_pveha.clock import Deadline
+from pytest_pveha.clock import READ, Deadline
 from pytest_pveha.handles import boot
 from pytest_pveha.handles.card_names import lost_cards
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.answer import Answer, not_there, unless, yes
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import by_subject, check_of_nodes
 from pytest_pveha.terms.finding import Finding, define
 
@@ -58,12 +58,12 @@ OTHER_CYCLE = define(
     after="own-names",
 )
 def comes_back(observer: Observer, nodes: Nodes) -> Answer:
-    site, deadline = observer.site, observer.site.clock.deadline
+    site = observer.site
     if not site.cluster.proxmox:
         return not_there()
     wrong = []
     for node in nodes:
-        other_network, lost = boot.pending(node, deadline(READ))
+        other_network, lost = boot.pending(node)
         if other_network:
             wrong.append(comes_back.code(node.name, f"{boot.NETWORK}.new is pending"))
         if lost:
@@ -147,7 +147,7 @@ def imports_pools(observer: Observer, nodes: Nodes) -> Answer:
     site = observer.site
     if not site.cluster.proxmox:
         return not_there()
-    defined = site.storages.defined(site.clock.deadline(READ)).values()
+    defined = site.storages.defined().values()
 
     def lost(node: Node, deadline: Deadline) -> Iterable[Finding]:
         own = {one.pool.partition("/")[0] for one in defined if one.type == "zfspool" and one.on(node.name)}

@@ -12,7 +12,7 @@ from functools import cache
 from pytest_pveha.handles.capacity import MEMORY_SHARE, Unplaced, free_memory, never_placed, unplaced
 from pytest_pveha.handles.cluster import GuestRow
 from pytest_pveha.observe.answer import Answer, cant_tell, unless, yes
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check
 from pytest_pveha.terms.finding import Finding, define
 
@@ -33,27 +33,27 @@ TIGHT = define(
 )
 def capacity(observer: Observer) -> Answer:
     """Fails if the guests don't fit even at their smallest, and warns if they don't fit as configured."""
-    cluster, deadline = observer.site.cluster, observer.site.clock.deadline
-    memory = cluster.memory(deadline(READ))
+    cluster = observer.site.cluster
+    memory = cluster.memory()
     if silent := [name for name in observer.site.nodes.names if name not in memory]:
         return cant_tell(f"the API doesn't report the memory of {', '.join(silent)}")
-    running = [row for row in cluster.guests(deadline(READ)).values() if not row.template and row.status != "stopped"]
+    running = [row for row in cluster.guests().values() if not row.template and row.status != "stopped"]
     if unsized := [row.sid for row in running if not row.memory]:
         return cant_tell(f"the API doesn't report the memory of {', '.join(unsized)}")
-    rules = cluster.ha_rules(deadline(READ))
+    rules = cluster.ha_rules()
     allowed, recovered = rules.candidates(), rules.recovered()
     totals, free = {node: total for node, (total, _) in memory.items()}, free_memory(memory)
 
     @cache
     def reserve(node: str) -> tuple[int, int]:
-        return cluster.memory_reserve(node, deadline(READ))
+        return cluster.memory_reserve(node)
 
     @cache
     def least(guest: GuestRow) -> int:
         """Return the bytes that a guest certainly needs. A container's memory is only a limit."""
         if guest.sid.startswith("ct:"):
             return 0
-        hardware = cluster.hardware(guest.sid, guest.node, deadline(READ))
+        hardware = cluster.hardware(guest.sid, guest.node)
         if hardware.huge_pages:
             return guest.memory
         return min(size for size in (guest.memory, hardware.balloon, guest.used) if size)

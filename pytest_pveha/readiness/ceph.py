@@ -17,7 +17,7 @@ from pytest_pveha.observe import ceph_map
 from pytest_pveha.observe.answer import Answer, cant_tell, no, unless, wrong, yes
 from pytest_pveha.observe.ceph_map import ASK, told_by
 from pytest_pveha.observe.ceph_prediction import CephMap, Prediction, without
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Check, check
 from pytest_pveha.terms.finding import define
 
@@ -142,7 +142,7 @@ def _whole(observer: Observer) -> Answer:
 )
 def _flags(observer: Observer) -> Answer:
     """A forgotten flag makes every loss last, and hides it."""
-    flags = sorted(observer.site.ceph.flags(observer.site.clock.deadline(READ)) & STOPPING)
+    flags = sorted(observer.site.ceph.flags() & STOPPING)
     return no(f"{', '.join(flags)} is set") if flags else yes("no flag keeps it from recovering")
 
 
@@ -196,7 +196,7 @@ def _promise(pool: Pool) -> str:
 )
 def _mon_hosts(observer: Observer) -> Answer:
     """If two mons share a host, its loss may stop Ceph, whatever the pools promise."""
-    placed = observer.site.ceph.daemons(observer.site.nodes.names, observer.site.clock.deadline(READ)).mons
+    placed = observer.site.ceph.daemons(observer.site.nodes.names).mons
     if not placed:
         return cant_tell("Ceph lists no mon")
     count = sum(len(mons) for mons in placed.values())

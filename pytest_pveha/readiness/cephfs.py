@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pytest_pveha.observe.answer import Answer, cant_tell, unless, yes
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check
 
 _STANDBY, _FOLLOWING = "up:standby", "up:standby-replay"
@@ -22,7 +22,7 @@ def standby_mds(observer: Observer) -> Answer:
     """A standby can take over any rank; one in standby-replay only the rank that it follows (Ceph's documentation,
     "CephFS: Terminology" and "Configuring standby-replay")."""
     site = observer.site
-    servers = site.ceph.metadata_servers(site.nodes.names, site.clock.deadline(READ))
+    servers = site.ceph.metadata_servers(site.nodes.names)
     up = [mds for mds in servers if mds.state.startswith("up:")]
     if homeless := [mds.name for mds in up if not mds.host]:
         return cant_tell(f"Ceph doesn't report the host of MDS {', '.join(homeless)}")

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from ipaddress import ip_address
 
+from pytest_pveha.clock import READ
 from pytest_pveha.handles import corosync
 from pytest_pveha.handles.cluster import FRESH
 from pytest_pveha.handles.guest import Nodes
@@ -15,7 +16,7 @@ from pytest_pveha.handles.ha_homes import kept_away, strangers
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, unless, wrong, yes
 from pytest_pveha.observe.clocks import wrong_clock
 from pytest_pveha.observe.ha import quorum_whole
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.quorum import links_down
 from pytest_pveha.observe.watchers.sampler import PortTarget, asked_once
 from pytest_pveha.observe.watchers.slow_probes import slow_probes
@@ -110,11 +111,11 @@ def _themselves(observer: Observer) -> Answer:
     others: list[str] = []
     machines: dict[str, list[str]] = {}
     for node in observer.site.nodes:
-        calls_itself = node.host_name(observer.site.clock.deadline(READ))
+        calls_itself = node.host_name()
         if calls_itself.lower() != node.name.lower():
             others.append(f"at the SSH address of {node.name} is a machine that calls itself {calls_itself[:60]}")
             continue
-        machines.setdefault(node.machine_id(observer.site.clock.deadline(READ)), []).append(node.name)
+        machines.setdefault(node.machine_id(), []).append(node.name)
     if others:  # the intended nodes didn't answer
         return cant_tell("; ".join(others))
     cloned = [CLONED(nodes=names) for names in machines.values() if len(names) > 1]
@@ -137,7 +138,7 @@ def _own_names(observer: Observer, nodes: Nodes) -> Answer:
         return not_there()
     lost = []
     for node in nodes:
-        addresses = node.named_at(site.clock.deadline(READ))
+        addresses = node.named_at()
         if all(ip_address(address).is_loopback for address in addresses):
             resolved = ", ".join(sorted(addresses)) or "nothing"
             lost.append(_own_names.code(node.name, f"its name resolves to {resolved}, so pve-cluster wouldn't start"))
@@ -160,7 +161,7 @@ def _quorate(observer: Observer) -> Answer:
     if whole.verdict != "yes":
         return whole
     for node in site.nodes:
-        votes = corosync.quorum(node, site.clock.deadline(READ)).device
+        votes = corosync.quorum(node).device
         if votes == 0 or (votes is None and site.layout.device):
             return wrong(NO_VOTE(node=node.name))
     return whole
@@ -240,7 +241,7 @@ def _lrms(observer: Observer) -> Answer:
     blocks=True,
 )
 def _armed(observer: Observer) -> Answer:
-    armed = observer.site.cluster.armed(observer.site.clock.deadline(READ))
+    armed = observer.site.cluster.armed()
     if armed is None:
         return cant_tell("HA doesn't report whether it is armed")
     return yes("HA fences and recovers") if armed else no("it is disarmed, so it doesn't fence or recover")
@@ -284,10 +285,10 @@ def _services(observer: Observer) -> Answer:
         return view.unseen()
     site, services = observer.site, view.manager.services
     # the manager doesn't list ignored resources, and lists disabled ones as stopped (Manager.pm)
-    wanted = site.cluster.wanted(site.clock.deadline(READ))
+    wanted = site.cluster.wanted()
     states = {sid: row.state for sid, row in sorted(services.items()) if row.state not in _HEALTHY}
     # a lock that outlived its task keeps HA from starting or moving the guest for ever
-    locks = {sid: row.lock for sid, row in site.cluster.guests(site.clock.deadline(READ)).items()} if states else {}
+    locks = {sid: row.lock for sid, row in site.cluster.guests().items()} if states else {}
     states |= {sid: "queued" for sid in wanted if wanted[sid] != "ignored" and sid not in services}
     found = [
         _services.code(sid, f"{state}, locked ({locks[sid]})" if locks.get(sid) else state, state=state)
@@ -337,14 +338,14 @@ def _daemons(observer: Observer) -> Answer:
     """
     if not observer.site.cluster.proxmox:
         return not_there()
-    site, deadline = observer.site, observer.site.clock.deadline
+    site = observer.site
     off: list[str] = []
     lost: list[tuple[str, str]] = []
     wanted = (*_DAEMONS, *(["corosync-qdevice"] if site.layout.device else []))
     for node in site.nodes:
-        idle = node.units.inactive(wanted, deadline(READ))
+        idle = node.units.inactive(wanted)
         off += [f"{unit} on {node.name}" for unit in idle]
-        missed = node.units.lost_at_boot(wanted, deadline(READ))
+        missed = node.units.lost_at_boot(wanted)
         lost += [(node.name, f"{unit} is {word}") for unit, word in missed.items() if unit not in idle]
     found = [*([_daemons.code("", ", ".join(off))] if off else []), *by_subject(NOT_ENABLED, lost)]
     return unless(found, yes(f"{', '.join(wanted)} run on every node, and are enabled"))
@@ -367,7 +368,7 @@ def _room(observer: Observer) -> Answer:
     site = observer.site
     full = []
     for node in site.nodes:
-        if (free := node.disk.room(_STATE, site.clock.deadline(READ))) < ROOM:
+        if (free := node.disk.room(_STATE)) < ROOM:
             full.append(f"{node.name} has {free / 2**20:.0f} MiB left")
     return no("; ".join(full)) if full else yes(f"each has at least {ROOM / 2**20:g} MiB free")
 
@@ -437,12 +438,12 @@ def _links(observer: Observer) -> Answer:
 def _times(observer: Observer, nodes: Nodes) -> Answer:
     """All time limits of a cut follow from these values. A node with a longer token timeout than the others stays
     quorate for longer, so its watchdog may fire after its guests were started on other nodes."""
-    site, deadline = observer.site, observer.site.clock.deadline
-    ring = corosync.ring(site.cluster, deadline(READ))
+    site = observer.site
+    ring = corosync.ring(site.cluster)
     wanted = (ring.token, ring.consensus)
     other = []
     for node in nodes:
-        runs = corosync.times(node, deadline(READ))
+        runs = corosync.times(node)
         if any(abs(is_ - want) > MILLISECOND for is_, want in zip(runs, wanted, strict=True)):
             other.append(f"{node.name} runs with token {runs[0]:g} s, consensus {runs[1]:g} s")
     if other:
@@ -463,7 +464,7 @@ def _times(observer: Observer, nodes: Nodes) -> Answer:
 def _rules(observer: Observer) -> Answer:
     """HA ignores contradictory rules, and can't use removed or misspelt nodes. Both only show when a node fails."""
     site = observer.site
-    rules = site.cluster.ha_rules(site.clock.deadline(READ))
+    rules = site.cluster.ha_rules()
     stale = [f"HA ignores rule {name}: {why}" for name, why in sorted(rules.broken.items())]
     for what, lost in strangers(rules, site.nodes.names):
         stale.append(f"{what} names {', '.join(sorted(lost))}, which doesn't exist")
@@ -480,7 +481,7 @@ def _rules(observer: Observer) -> Answer:
 )
 def _rules_known(observer: Observer) -> Answer:
     """This doesn't block all tests: the interlock refuses only faults that make HA move a guest of such a rule."""
-    untold = observer.site.cluster.ha_rules(observer.site.clock.deadline(READ)).untold()
+    untold = observer.site.cluster.ha_rules().untold()
     return no("; ".join(dict.fromkeys(untold.values()))) if untold else yes("every key and value is known")
 
 
@@ -497,7 +498,7 @@ def _rules_known(observer: Observer) -> Answer:
 def brought_home(observer: Observer) -> Answer:
     """A guest without failback stays where HA recovered it. This doesn't block tests, because it may be intended."""
     site = observer.site
-    rules = site.cluster.ha_rules(site.clock.deadline(READ))
+    rules = site.cluster.ha_rules()
     preferred = {guest.sid: guest.preferred_node for guest in site.guests if guest.preferred_node is not None}
     untold = {sid: why for sid, why in rules.untold().items() if sid in preferred}
     found = [
@@ -521,7 +522,7 @@ def brought_home(observer: Observer) -> Answer:
 def _clocks(observer: Observer) -> Answer:
     off, unsure = [], []
     for node in observer.site.nodes:
-        offset = node.clock_offset(observer.site.clock.deadline(READ))
+        offset = node.clock_offset()
         # a difference beyond the error of measurement is real
         if abs(offset.offset) - offset.error > CLOCK:
             off.append(f"{node.name} differs by {abs(offset.offset) - offset.error:.1f} s")

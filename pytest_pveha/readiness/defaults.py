@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from pytest_pveha.handles import watchdog
 from pytest_pveha.observe.answer import Answer, cant_tell, not_there, wrong, yes
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check
 
 _INSTEAD = {
@@ -32,7 +32,7 @@ def _set_to_migrate(others: dict[str, str]) -> str:
     level="warning",
 )
 def shutdown_policy(observer: Observer) -> Answer:
-    options = observer.site.cluster.ha_options(observer.site.clock.deadline(READ))
+    options = observer.site.cluster.ha_options()
     policy = options["shutdown_policy"]
     if policy == "migrate":
         return yes("the shutdown policy is migrate")
@@ -50,9 +50,9 @@ def shutdown_policy(observer: Observer) -> Answer:
     level="warning",
 )
 def ha_coverage(observer: Observer) -> Answer:
-    cluster, deadline = observer.site.cluster, observer.site.clock.deadline
-    managed = {sid for sid, state in cluster.wanted(deadline(READ)).items() if state != "ignored"}
-    running = [row for _, row in sorted(cluster.guests(deadline(READ)).items()) if row.status == "running"]
+    cluster = observer.site.cluster
+    managed = {sid for sid, state in cluster.wanted().items() if state != "ignored"}
+    running = [row for _, row in sorted(cluster.guests().items()) if row.status == "running"]
     alone = [row for row in running if row.sid not in managed]
     if not alone:
         return yes(f"all {len(running)} running guests are under HA")
@@ -74,7 +74,7 @@ def softdog(observer: Observer) -> Answer:
     site = observer.site
     if not site.cluster.proxmox:
         return not_there()
-    drivers = {node.name: watchdog.identity(node, site.clock.deadline(READ)) for node in site.nodes}
+    drivers = {node.name: watchdog.identity(node) for node in site.nodes}
     if soft := [name for name, driver in drivers.items() if driver == watchdog.SOFTWARE]:
         return wrong(softdog.code(nodes=soft))
     return yes("; ".join(f"{name}: {driver}" for name, driver in drivers.items()))

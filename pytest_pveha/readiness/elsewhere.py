@@ -15,7 +15,7 @@ from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.guest_devices import Hardware
 from pytest_pveha.handles.guest_paths import HostPath
 from pytest_pveha.observe.answer import Answer, unless, yes
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.storages import PATIENT
 from pytest_pveha.readiness.check import by_subject, check_of_nodes
 from pytest_pveha.readiness.placed import Places, wherever_allowed
@@ -46,23 +46,23 @@ def _needs(observer: Observer, nodes: Nodes, may: Places) -> Answer:
 
     @cache
     def links(name: str) -> dict[str, bool]:
-        return guest_process.links(site.nodes[name], deadline(READ))
+        return guest_process.links(site.nodes[name])
 
     @cache
     def processor(name: str) -> tuple[int, frozenset[str]]:
-        return site.cluster.processor(name, deadline(READ))
+        return site.cluster.processor(name)
 
     @cache
     def mapped(kind: str) -> dict[str, frozenset[str]]:
-        return site.cluster.mapped(kind, deadline(READ))
+        return site.cluster.mapped(kind)
 
     @cache
     def broken(kind: str, name: str) -> frozenset[str]:
-        return site.cluster.broken_mappings(kind, name, deadline(READ))
+        return site.cluster.broken_mappings(kind, name)
 
     @cache
     def machines(name: str) -> frozenset[str]:
-        return site.cluster.machines(name, deadline(READ))
+        return site.cluster.machines(name)
 
     @cache
     def volumes(name: str, storage: str) -> frozenset[str]:
@@ -70,11 +70,11 @@ def _needs(observer: Observer, nodes: Nodes, may: Places) -> Answer:
 
     @cache
     def exists(name: str, path: str) -> bool:
-        return guest_paths.exists(site.nodes[name], path, deadline(READ))
+        return guest_paths.exists(site.nodes[name], path)
 
     @cache
     def own_data(name: str, path: str) -> bool:
-        return guest_paths.on_own_disk(site.nodes[name], path, deadline(READ))
+        return guest_paths.on_own_disk(site.nodes[name], path)
 
     def used(hardware: Hardware, home: str) -> list[HostPath]:
         return [needed for needed in hardware.paths if not needed.optional or exists(home, needed.path)]
@@ -113,7 +113,7 @@ def _needs(observer: Observer, nodes: Nodes, may: Places) -> Answer:
         service = view.manager.services.get(guest.sid)
         if service is None:
             continue
-        hardware = site.cluster.hardware(guest.sid, service.node, deadline(READ))
+        hardware = site.cluster.hardware(guest.sid, service.node)
         untold += [
             NO_RIGHT(guest.sid, what=f"{kind} mapping {mapping}", privilege="Mapping.Audit")
             for kind, mapping in sorted(hardware.mapped)

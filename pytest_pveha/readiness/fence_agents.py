@@ -5,7 +5,7 @@ from __future__ import annotations
 from pytest_pveha.handles.bmc import PowerOnly
 from pytest_pveha.handles.fence_path import lacks_agent
 from pytest_pveha.handles.guest import Nodes
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.finding import Finding, define
 
 NOT_ON_NODES = define(
@@ -22,6 +22,6 @@ def without_dead_man(observer: Observer, nodes: Nodes) -> list[Finding]:
     site, alone = observer.site, dict[str, list[str]]()
     for node in nodes:
         others = site.nodes - {node}
-        if isinstance(node.bmc, PowerOnly) and all(lacks_agent(one, node, site.clock.deadline(READ)) for one in others):
+        if isinstance(node.bmc, PowerOnly) and all(lacks_agent(one, node) for one in others):
             alone.setdefault(node.bmc.program, []).append(node.name)
     return [NOT_ON_NODES(agent=agent, nodes=names) for agent, names in alone.items()]

@@ -9,7 +9,7 @@ from pytest_pveha.handles import huge_pages, ring_cards
 from pytest_pveha.handles.cluster import GuestRow
 from pytest_pveha.handles.huge_pages import LARGE, SMALL
 from pytest_pveha.observe.answer import Answer, unless, yes
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check
 from pytest_pveha.readiness.placed import Places, wherever_allowed
 from pytest_pveha.terms.finding import Finding, define
@@ -52,17 +52,17 @@ def pages_and_mtu(observer: Observer) -> Answer:
     A guest doesn't start if its MTU is above the bridge's (qemu-server 9.2.6, QemuServer.pm, print_netdevice_full;
     pve-container 6.1.10, LXC.pm, update_lxc_config).
     """
-    site, deadline = observer.site, observer.site.clock.deadline
+    site = observer.site
     guests = _started(observer)
-    needs = {guest: site.cluster.hardware(guest.sid, guest.node, deadline(READ)) for guest in guests}
+    needs = {guest: site.cluster.hardware(guest.sid, guest.node) for guest in guests}
 
     @cache
     def free_pages(node: str, size: int) -> int | None:
-        return huge_pages.free_pages(site.nodes[node], size, deadline(READ))
+        return huge_pages.free_pages(site.nodes[node], size)
 
     @cache
     def wiring(node: str) -> ring_cards.Wiring:
-        return ring_cards.wiring(site.nodes[node], deadline(READ))
+        return ring_cards.wiring(site.nodes[node])
 
     def ask(may: Places) -> Answer:
         findings: list[Finding] = []
@@ -114,8 +114,8 @@ def _pages(
 )
 def pending_changes(observer: Observer) -> Answer:
     """A start applies them (qemu-server 9.2.6, QemuServer.pm, vm_start_nolock; pve-container 6.1.10, LXC.pm)."""
-    cluster, deadline = observer.site.cluster, observer.site.clock.deadline
-    pending = {row.sid: cluster.pending(row.sid, row.node, deadline(READ)) for row in _started(observer)}
+    cluster = observer.site.cluster
+    pending = {row.sid: cluster.pending(row.sid, row.node) for row in _started(observer)}
     return unless(
         (pending_changes.code(sid, settings=list(settings)) for sid, settings in pending.items() if settings),
         yes(f"{len(pending)} HA guests run as they are configured"),
@@ -124,9 +124,9 @@ def pending_changes(observer: Observer) -> Answer:
 
 def _started(observer: Observer) -> list[GuestRow]:
     """Return the guests that HA keeps running."""
-    cluster, deadline = observer.site.cluster, observer.site.clock.deadline
-    wanted = cluster.wanted(deadline(READ))
-    return [row for sid, row in sorted(cluster.guests(deadline(READ)).items()) if wanted.get(sid) == "started"]
+    cluster = observer.site.cluster
+    wanted = cluster.wanted()
+    return [row for sid, row in sorted(cluster.guests().items()) if wanted.get(sid) == "started"]
 
 
 def _listed(figures: dict[str, int]) -> str:

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 
 from pytest_pveha.handles.capacity import MEMORY_SHARE, free_memory, unplaced
 from pytest_pveha.observe.answer import Answer, cant_tell, no, unless, wrong, yes
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check
 from pytest_pveha.readiness.unseen import UNDECLARED
 from pytest_pveha.terms.finding import define
@@ -37,9 +37,9 @@ TIGHT = define(
 )
 def _votes(observer: Observer) -> Answer:
     site, layout = observer.site, observer.site.layout
-    votes = site.cluster.votes(site.clock.deadline(READ))
+    votes = site.cluster.votes()
     nodes = sum(votes.values())
-    expected_votes = [node.votes(site.clock.deadline(READ)).expected for node in site.nodes]
+    expected_votes = [node.votes().expected for node in site.nodes]
     expected, device = max(expected_votes), max(expected_votes) - nodes
     needed = expected // 2 + 1
     rooms = {room: sum(votes.get(name, 0) for name in names) for room, names in layout.rooms.items()}
@@ -217,11 +217,11 @@ def _fits(observer: Observer) -> Answer:
 
     Only a shortage of all memory together is certain. The hypervisor's share and the placement are estimates.
     """
-    site, layout, deadline = observer.site, observer.site.layout, observer.site.clock.deadline
-    memory = site.cluster.memory(deadline(READ))
-    guests = site.cluster.guests(deadline(READ))
-    managed = site.cluster.ha_rules(deadline(READ)).resources
-    cores = site.cluster.processors(deadline(READ))
+    site, layout = observer.site, observer.site.layout
+    memory = site.cluster.memory()
+    guests = site.cluster.guests()
+    managed = site.cluster.ha_rules().resources
+    cores = site.cluster.processors()
     if absent := [name for name in site.nodes.names if name not in memory]:
         return cant_tell(f"{', '.join(absent)} doesn't report its memory")
     results, found = [], []

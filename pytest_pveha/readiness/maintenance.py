@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from pytest_pveha.handles import corosync
 from pytest_pveha.observe import ceph_map
 from pytest_pveha.observe.answer import Answer, cant_tell, unless, wrong, yes
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check
 from pytest_pveha.terms.finding import define
 
@@ -33,9 +33,9 @@ NO_FAILOVER = define(
 )
 def spare_votes(observer: Observer) -> Answer:
     """Corosync's own figures include the votes of a quorum device, and the rule of ``two_node``."""
-    site, deadline = observer.site, observer.site.clock.deadline
-    votes = site.cluster.votes(deadline(READ))
-    counted = corosync.quorum(next(iter(site.nodes)), deadline(READ))
+    site = observer.site
+    votes = site.cluster.votes()
+    counted = corosync.quorum(next(iter(site.nodes)))
     if counted.expected < sum(votes.values()):
         return cant_tell(f"corosync expects {counted.expected} votes, and {sum(votes.values())} are configured")
 
@@ -76,7 +76,7 @@ def ceph_maintenance(observer: Observer) -> Answer:
         pool, copies = maps.osd_map.pools.get(pg.pool), [host_of.get(osd) for osd in pg.acting if osd in maps.places]
         if pool is not None and len(copies) - _most_on_two(copies) < pool.min_size:
             stopped[pool.name] = f"pool {pool.name} has size {pool.size} and min_size {pool.min_size}"
-    placed = site.ceph.daemons(site.nodes.names, site.clock.deadline(READ)).mons
+    placed = site.ceph.daemons(site.nodes.names).mons
     mons = [host for host, names in placed.items() for _ in names]
     if not mons:
         return cant_tell("Ceph lists no mon")

@@ -9,7 +9,7 @@ from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles import migration
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, yes
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check_of_nodes
 
 
@@ -28,22 +28,22 @@ def ways(observer: Observer, nodes: Nodes) -> Answer:
 
     Tries the ways from and to these nodes.
     """
-    site, deadline = observer.site, observer.site.clock.deadline
+    site = observer.site
     if not site.cluster.proxmox:
         return not_there()
-    known = site.cluster.addresses(deadline(READ))
-    over = migration.network(site.cluster, deadline(READ))
+    known = site.cluster.addresses()
+    over = migration.network(site.cluster)
     wrong = []
     for other in site.nodes:
         try:
-            at = migration.address(other, over, deadline(READ)) if over else known.get(other.name)
+            at = migration.address(other, over) if over else known.get(other.name)
         except ProtocolError as error:
             wrong.append(str(error))
             continue
         if at is None:
             return cant_tell(f"the cluster doesn't list an address of {other.name}")
-        by_file = migration.known_by_file(other, deadline(READ))
+        by_file = migration.known_by_file(other)
         for node in (site.nodes if other.name in nodes else nodes) - {other}:
-            if why := migration.refused(node, other.name, at, deadline(READ), by_file=by_file):
+            if why := migration.refused(node, other.name, at, by_file=by_file):
                 wrong.append(f"{node.name} to {other.name} ({at}): {why}")
     return no("; ".join(wrong)) if wrong else yes(f"each of {len(site.nodes)} nodes can log in to each other")

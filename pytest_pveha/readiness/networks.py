@@ -16,7 +16,7 @@ from pytest_pveha.handles.ring_cards import Wiring, link_to, wiring
 from pytest_pveha.handles.storages import HOLDS_GUESTS
 from pytest_pveha.observe.answer import Answer, cant_tell, unless, wrong, yes
 from pytest_pveha.observe.ceph_map import ASK, told_by
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check
 from pytest_pveha.readiness.unseen import UNDECLARED
 from pytest_pveha.terms.finding import Code, Finding, define
@@ -62,7 +62,7 @@ def corosync_redundancy(observer: Observer) -> Answer:
         return cant_tell(f"corosync's configuration has no address of {', '.join(unlisted)}")
     if (count := min(map(len, rings.values()))) == 1:
         return wrong(corosync_redundancy.code())
-    wired = {node.name: wiring(node, site.clock.deadline(READ)) for node in site.nodes}
+    wired = {node.name: wiring(node) for node in site.nodes}
     findings = [ONE_NIC(name, nic=nic) for name in wired if (nic := wired[name].only_card(rings[name]))]
     declared = [over for network, over in layout.switches.items() if network.startswith("corosync") and over]
     named = {switch for over in declared for switch in over} if len(declared) >= count else set()
@@ -90,9 +90,9 @@ def corosync_redundancy(observer: Observer) -> Answer:
 def corosync_dedicated(observer: Observer) -> Answer:
     """Only the link that corosync prefers counts. Proxmox allows a shared one as a fallback."""
     site, deadline = observer.site, observer.site.clock.deadline
-    rings, preferred = _rings(observer), site.cluster.preferred_link(deadline(READ))
-    over, own = migration.network(site.cluster, deadline(READ)), site.cluster.addresses(deadline(READ))
-    storages = [one for one in site.storages.defined(deadline(READ)).values() if one.content & HOLDS_GUESTS]
+    rings, preferred = _rings(observer), site.cluster.preferred_link()
+    over, own = migration.network(site.cluster), site.cluster.addresses()
+    storages = [one for one in site.storages.defined().values() if one.content & HOLDS_GUESTS]
     osds = told_by(observer, lambda node: shell.osd_map(node, deadline(ASK))).osds.values() if site.has_ceph else ()
     of_ceph = {address for osd in osds for address in (osd.public, osd.back)}
 
@@ -102,13 +102,13 @@ def corosync_dedicated(observer: Observer) -> Answer:
             yield "Ceph", wired.cards_at(address)
         for storage in storages:
             if storage.server and storage.on(node.name):
-                for address in services.resolved(node, _host(storage.server), deadline(READ))[:1]:
-                    yield f"storage {storage.name}", wired.cards(link_to(node, address, deadline(READ)))
+                for address in services.resolved(node, _host(storage.server))[:1]:
+                    yield f"storage {storage.name}", wired.cards(link_to(node, address))
 
     shared: dict[tuple[str, ...], dict[str, frozenset[str]]] = {}
     hidden = []
     for node in site.nodes:
-        wired = wiring(node, deadline(READ))
+        wired = wiring(node)
         nics = wired.cards_at("".join(rings[node.name][preferred : preferred + 1]))
         others = list(traffic(node, wired))
         if kinds := tuple(dict.fromkeys(kind for kind, cards in others if cards & nics)):
@@ -136,7 +136,7 @@ def corosync_bond_mode(observer: Observer) -> Answer:
     used: dict[tuple[str, str], list[str]] = {}
     hidden = []
     for node in observer.site.nodes:
-        wired = wiring(node, observer.site.clock.deadline(READ))
+        wired = wiring(node)
         links = [wired.addresses.get(address, "") for address in rings[node.name]]
         for bond in {bond for link in links for bond in wired.bonds(link).items()}:
             used.setdefault(bond, []).append(node.name)
@@ -165,13 +165,13 @@ def corosync_bond_mode(observer: Observer) -> Answer:
     about="bonds",
 )
 def bond_switches(observer: Observer) -> Answer:
-    site, deadline = observer.site, observer.site.clock.deadline
+    site = observer.site
     rings = _rings(observer)
     alone: dict[tuple[str, str, str], list[str]] = {}
     bare: dict[str, list[str]] = {}
     unknown, apart = set[str](), set[str]()
     for node in site.nodes:
-        wired = wiring(node, deadline(READ))
+        wired = wiring(node)
         bonded = bonds.bonds_among(node.name, {name: wired.kind(name) for name in wired.links})
         for bridge in () if bonded else wired.cards_alone():
             bare.setdefault(bridge, []).append(node.name)
@@ -203,7 +203,7 @@ def bond_switches(observer: Observer) -> Answer:
 
 def _rings(observer: Observer) -> dict[str, tuple[str, ...]]:
     """Return the corosync addresses of each node of the inventory."""
-    rings = observer.site.cluster.ring_addresses(observer.site.clock.deadline(READ))
+    rings = observer.site.cluster.ring_addresses()
     return {name: rings.get(name, ()) for name in observer.site.nodes.names}
 
 
@@ -226,7 +226,7 @@ def _switches(observer: Observer, node: Node, groups: Collection[frozenset[str]]
     nics = frozenset[str]().union(*groups)
     if not all(groups) or len(nics) < 2:
         return []
-    heard = lldp.neighbours(node, observer.site.clock.deadline(READ))
+    heard = lldp.neighbours(node)
     if not nics <= heard.keys():
         return []
     direct = {nic for nic in nics if heard[nic].name.partition(".")[0] in observer.site.nodes.names}

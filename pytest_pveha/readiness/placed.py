@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from pytest_pveha.observe.answer import Answer, unless
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.finding import define
 
 Places = Mapping[str, frozenset[str]]
@@ -22,7 +22,7 @@ PLACES_UNKNOWN = define(
 def wherever_allowed(observer: Observer, ask: Callable[[Places], Answer]) -> Answer:
     """Ask about the nodes that HA's rules allow. A rule that we don't understand matters only if a finding about its
     guest depends on it: that finding becomes "can't tell"."""
-    rules = observer.site.cluster.ha_rules(observer.site.clock.deadline(READ))
+    rules = observer.site.cluster.ha_rules()
     may, untold = rules.candidates(), rules.untold()
     answer = ask(may)
     if not any(finding.subject in untold for finding in answer.findings):

@@ -14,7 +14,7 @@ from pytest_pveha.handles import services
 from pytest_pveha.handles.cluster import GuestRow
 from pytest_pveha.handles.storages import HOLDS_GUESTS, ISCSI
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, yes
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check
 
 
@@ -107,7 +107,7 @@ def _quorum_device(observer: Observer) -> Iterator[NeededService]:
     site = observer.site
     if site.layout.device:
         node = next(iter(site.nodes))
-        addresses = services.resolved(node, site.layout.device, site.clock.deadline(READ))
+        addresses = services.resolved(node, site.layout.device)
         yield NeededService("the quorum device", addresses)
 
 
@@ -115,11 +115,11 @@ def _storages(observer: Observer, *, holding_guests: bool = False) -> Iterator[N
     """Yield the servers of storages; the backup server is left out."""
     site = observer.site
     node = next(iter(site.nodes))
-    for storage in site.storages.defined(site.clock.deadline(READ)).values():
+    for storage in site.storages.defined().values():
         holds = bool(storage.content & HOLDS_GUESTS) or storage.type == ISCSI
         if storage.server and not storage.disabled and storage.type != "pbs" and (holds or not holding_guests):
             host = storage.server if storage.server.count(":") > 1 else storage.server.partition(":")[0]
-            addresses = services.resolved(node, host, site.clock.deadline(READ))
+            addresses = services.resolved(node, host)
             yield NeededService(f"the server of storage {storage.name}", addresses)
 
 
@@ -127,9 +127,9 @@ def _of_nodes(observer: Observer) -> Iterator[NeededService]:
     """Yield the nodes' name servers, time servers and file servers, once for each set of them."""
     sets: dict[tuple[str, tuple[str, ...]], None] = {}
     for node in observer.site.nodes:
-        sets["the name server", services.name_servers(node, observer.site.clock.deadline(READ))] = None
-        sets["the time server", services.time_servers(node, observer.site.clock.deadline(READ))] = None
-        for target, address in services.file_servers(node, observer.site.clock.deadline(READ)).items():
+        sets["the name server", services.name_servers(node)] = None
+        sets["the time server", services.time_servers(node)] = None
+        for target, address in services.file_servers(node).items():
             sets[f"the server of the mount {target}", (address,)] = None
     yield from (NeededService(name, addresses) for name, addresses in sets if addresses)
 
@@ -141,17 +141,11 @@ def _locate(observer: Observer, needed: list[NeededService]) -> Places:
     wanted = {address for service in needed for address in service.addresses}
     if not wanted:
         return places
-    online = site.cluster.membership(site.clock.deadline(READ)).online
-    guests = {
-        sid: guest for sid, guest in site.cluster.guests(site.clock.deadline(READ)).items() if online.get(guest.node)
-    }
-    known = {
-        address: sid
-        for sid, guest in guests.items()
-        for address in site.cluster.guest_addresses(sid, guest.node, site.clock.deadline(READ))
-    }
+    online = site.cluster.membership().online
+    guests = {sid: guest for sid, guest in site.cluster.guests().items() if online.get(guest.node)}
+    known = {address: sid for sid, guest in guests.items() for address in site.cluster.guest_addresses(sid, guest.node)}
     for address in wanted:
-        macs = {mac for node in site.nodes for mac in services.neighbours(node, address, site.clock.deadline(READ))}
+        macs = {mac for node in site.nodes for mac in services.neighbours(node, address)}
         if owner := next((known[name] for name in (address, *sorted(macs)) if name in known), ""):
             places.inside[address] = owner
         elif macs or services.is_public(address):
@@ -171,7 +165,7 @@ def _reported(observer: Observer, guests: Mapping[str, GuestRow]) -> tuple[dict[
         if guest.template:
             continue
         try:
-            addresses = observer.site.cluster.reported_addresses(sid, guest.node, observer.site.clock.deadline(READ))
+            addresses = observer.site.cluster.reported_addresses(sid, guest.node)
         except SiteError:
             addresses = frozenset()
         said |= dict.fromkeys(addresses, sid)

@@ -8,7 +8,7 @@ from functools import partial
 
 from pytest_pveha.errors import AuthRefused, SiteError, Unreachable
 from pytest_pveha.handles.node import Node
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 
 
 @contextmanager
@@ -22,7 +22,7 @@ def each_node_asked(observer: Observer) -> Iterator[Mapping[str, str | SiteError
 
     def ask(node: Node) -> None:
         try:
-            answers[node.name] = node.boot_id(observer.site.clock.deadline(READ))
+            answers[node.name] = node.boot_id()
         except SiteError as error:
             answers[node.name] = error
 

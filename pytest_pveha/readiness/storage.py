@@ -18,7 +18,7 @@ from pytest_pveha.handles.guest_devices import Drive
 from pytest_pveha.handles.replication import Job, Status
 from pytest_pveha.handles.storages import HOLDS_GUESTS, Defined, Found
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, unless, wrong, yes
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.replication import worst_lag
 from pytest_pveha.observe.storages import PATIENT
 from pytest_pveha.readiness.check import by_subject, check
@@ -71,7 +71,7 @@ def disks(observer: Observer) -> Answer:
 
 
 def _disks(observer: Observer, manager: Manager, may: Places) -> Answer:
-    site, deadline = observer.site, observer.site.clock.deadline
+    site = observer.site
     defined: dict[str, Defined] | None = None
     jobs: dict[str, Job] | None = None
     tied: list[tuple[str, str]] = []
@@ -84,7 +84,7 @@ def _disks(observer: Observer, manager: Manager, may: Places) -> Answer:
         if service is None:
             continue
         nodes = may.get(guest.sid, there) & there
-        hardware = site.cluster.hardware(guest.sid, service.node, deadline(READ))
+        hardware = site.cluster.hardware(guest.sid, service.node)
         tied += [(guest.sid, f"it has a device of {service.node} ({device})") for device in hardware.devices]
         for drive in hardware.drives:
             if drive.shared:
@@ -94,7 +94,7 @@ def _disks(observer: Observer, manager: Manager, may: Places) -> Answer:
             if not drive.storage:
                 tied.append((guest.sid, f"{drive.key} is {drive.volume}, only on {service.node}"))
                 continue
-            defined = site.storages.defined(deadline(READ)) if defined is None else defined
+            defined = site.storages.defined() if defined is None else defined
             storage = defined.get(drive.storage)
             if storage is None:
                 hidden = NO_RIGHT(guest.sid, what=f"storage {drive.storage}", privilege="Datastore.Audit")
@@ -105,7 +105,7 @@ def _disks(observer: Observer, manager: Manager, may: Places) -> Answer:
             if GuestId.of(guest.sid).is_vm and storage.content and kind not in storage.content:
                 tied.append((guest.sid, f"{drive.key} is on {storage.name}, whose `content` no longer has {kind}"))
             if storage.replicable and not drive.medium:
-                jobs = site.replication.jobs(deadline(READ)) if jobs is None else jobs
+                jobs = site.replication.jobs() if jobs is None else jobs
                 mine = [job for job in jobs.values() if guest.sid.endswith(f":{job.vmid}")]
                 tied += [(guest.sid, why) for why in _unreplicated(drive, mine, nodes - {service.node})]
             elif not (storage.shared or drive.made_anew):
@@ -199,13 +199,13 @@ def replicas(observer: Observer) -> Answer:
 
 
 def _replicas(observer: Observer, failures: int) -> Answer:
-    site, deadline = observer.site, observer.site.clock.deadline
+    site = observer.site
     if site.replica_age is None:
         return yes("the inventory has no replication block")
     view = observer.look()
     if view.manager is None:
         return view.unseen()
-    configured = site.replication.jobs(deadline(READ))
+    configured = site.replication.jobs()
     wanted = site.replicated or frozenset(
         sid for sid in site.guests.sids if any(sid.endswith(f":{job.vmid}") for job in configured.values())
     )
@@ -217,10 +217,10 @@ def _replicas(observer: Observer, failures: int) -> Answer:
         if service is None:
             return cant_tell(f"{sid} isn't an HA service, so its node is unknown")
         node = site.nodes[service.node]
-        now = site.clock.now().utc / SECOND + node.clock_offset(deadline(READ)).offset
-        mine = [job for job in site.replication.on(node.name, deadline(READ)).values() if sid.endswith(f":{job.vmid}")]
+        now = site.clock.now().utc / SECOND + node.clock_offset().offset
+        mine = [job for job in site.replication.on(node.name).values() if sid.endswith(f":{job.vmid}")]
         guest = f"/vms/{GuestId.of(sid).number}"
-        if not mine and "VM.Audit" not in site.cluster.privileges(guest, deadline(READ)):  # its jobs are not listed
+        if not mine and "VM.Audit" not in site.cluster.privileges(guest):  # its jobs are not listed
             return cant_tell(
                 f"our API token may not see the replication of {sid}; {access.grant([(guest, 'VM.Audit')])}"
             )
@@ -263,9 +263,9 @@ def replica_rpo(observer: Observer) -> Answer:
 
 
 def _replica_rpo(observer: Observer, manager: Manager, may: Places) -> Answer:
-    site, deadline = observer.site, observer.site.clock.deadline
+    site = observer.site
     homes = {sid: manager.services[sid].node for sid in site.guests.sids if sid in manager.services}
-    reports = {node: site.replication.on(node, deadline(READ)).values() for node in sorted({*homes.values()})}
+    reports = {node: site.replication.on(node).values() for node in sorted({*homes.values()})}
     late, untold, lags = [], [], []
     for sid, home in homes.items():
         jobs = [job for job in reports[home] if sid.endswith(f":{job.vmid}") and not job.disabled]
@@ -301,7 +301,7 @@ def room(observer: Observer) -> Answer:
     site, deadline = observer.site, observer.site.clock.deadline
     if not site.cluster.proxmox:
         return not_there()
-    defined = site.storages.defined(deadline(READ))
+    defined = site.storages.defined()
     fullest: dict[str, float] = {}
     for node in site.nodes.names:
         for name, state in site.storages.found(node, deadline(PATIENT)).items():
@@ -326,17 +326,17 @@ def room(observer: Observer) -> Answer:
 )
 def pools_whole(observer: Observer) -> Answer:
     """A mirror that lost a disk keeps working silently; the loss of the next disk destroys the data."""
-    site, deadline = observer.site, observer.site.clock.deadline
+    site = observer.site
     if not site.cluster.proxmox:
         return not_there()
-    defined = site.storages.defined(deadline(READ)).values()
+    defined = site.storages.defined().values()
     local = [storage for storage in defined if storage.type == "zfspool"]
     if defined and not local:
         return yes("no storage is on ZFS")
     health: dict[tuple[str, str], str] = {}
     for node in site.nodes.names:
         if any(storage.on(node) for storage in local):
-            pools = site.storages.pools(node, deadline(READ))
+            pools = site.storages.pools(node)
             health |= {(node, name): word for name, word in pools.items()}
     if not health:
         return cant_tell("no ZFS pool is listed, or our token sees no storage (Datastore.Audit)")

@@ -12,7 +12,7 @@ from pytest_pveha.handles import guest_volumes
 from pytest_pveha.handles.cluster import Manager
 from pytest_pveha.handles.storages import Defined
 from pytest_pveha.observe.answer import Answer, unless, yes
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import by_subject, check
 from pytest_pveha.readiness.placed import Places, wherever_allowed
 from pytest_pveha.readiness.unseen import NO_RIGHT
@@ -43,17 +43,17 @@ def way_home(observer: Observer) -> Answer:
 
 
 def _way_home(observer: Observer, manager: Manager, may: Places) -> Answer:
-    site, deadline = observer.site, observer.site.clock.deadline
+    site = observer.site
     there = frozenset(site.nodes.names)
-    defined = site.storages.defined(deadline(READ))
-    replicated = {job.vmid for job in site.replication.jobs(deadline(READ)).values()}
+    defined = site.storages.defined()
+    replicated = {job.vmid for job in site.replication.jobs().values()}
     wrong: list[tuple[str, str]] = []
     untold: list[Finding] = []
     for guest in site.guests:
         service = manager.services.get(guest.sid)
         if service is None or not (may.get(guest.sid, there) & there) - {service.node}:
             continue
-        named = guest_volumes.volumes(site.nodes[service.node], guest.sid, deadline(READ))
+        named = guest_volumes.volumes(site.nodes[service.node], guest.sid)
         hidden = sorted({name for volume in named if (name := _storage(volume.id)) and name not in defined})
         untold += [NO_RIGHT(guest.sid, what=f"storage {name}", privilege="Datastore.Audit") for name in hidden]
         has_replicas = any(guest.sid.endswith(f":{vmid}") for vmid in replicated)

@@ -11,7 +11,7 @@ from pytest_pveha.errors import CantTell, NotMet, PreflightRefused, SiteError, S
 from pytest_pveha.handles.cluster import BackupJob
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.kinds import Note
 from pytest_pveha.terms.tasks import BACKUP
 
@@ -32,7 +32,7 @@ def due(observer: Observer, within: float) -> BackupJob | None:
     if not observer.site.cluster.proxmox:
         return None
     now = observer.site.clock.now().utc / SECOND
-    jobs = observer.site.cluster.backup_jobs(observer.site.clock.deadline(READ))
+    jobs = observer.site.cluster.backup_jobs()
     return min((job for job in jobs if job.begins - now < within), key=lambda job: job.begins, default=None)
 
 
@@ -96,5 +96,5 @@ def moment(utc: float) -> str:
 def _running(observer: Observer) -> str:
     """Return the nodes on which backups run; empty if there are none."""
     cluster = observer.site.cluster
-    tasks = cluster.running_tasks(observer.site.clock.deadline(READ)) if cluster.proxmox else ()
+    tasks = cluster.running_tasks() if cluster.proxmox else ()
     return ", ".join(sorted({task.node for task in tasks if task.type == BACKUP}))

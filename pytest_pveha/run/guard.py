@@ -19,7 +19,7 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.ha import PASSING, nobody_moves
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.kinds import Note
 from pytest_pveha.run.gate import Gate, site_terms
 from pytest_pveha.run.permission import Permission
@@ -35,7 +35,7 @@ ENDS = 600.0
 def _nobody_works(observer: Observer) -> Answer:
     """Check that no backup, migration or similar task is running."""
     cluster = observer.site.cluster
-    tasks = cluster.running_tasks(observer.site.clock.deadline(READ)) if cluster.proxmox else ()
+    tasks = cluster.running_tasks() if cluster.proxmox else ()
     work = [f"{task.type} {task.id} on {task.node}" for task in tasks if task_type(task.type).busy]
     return no(", ".join(work)) if work else yes("none")
 

@@ -18,7 +18,6 @@ from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.faults.process import ServiceRestarted, ServiceStopped
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile, consent_refusals, node_digest
-from pytest_pveha.observe.observer import READ
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.run.permission import UNSAID
 from pytest_pveha.scenario.destructive_marker import Declared
@@ -116,11 +115,10 @@ def live_scene(site: Site) -> PlanScene:
     Raises:
         SiteError: it does not answer, or only in part.
     """
-    deadline = site.clock.deadline
-    membership = site.cluster.membership(deadline(READ))
-    manager = site.cluster.leading(deadline(READ))
-    resources = site.cluster.ha_rules(deadline(READ)).resources if site.cluster.proxmox else ()
-    rows = site.cluster.guests(deadline(READ))
+    membership = site.cluster.membership()
+    manager = site.cluster.leading()
+    resources = site.cluster.ha_rules().resources if site.cluster.proxmox else ()
+    rows = site.cluster.guests()
     running = {sid: row for sid, row in rows.items() if row.status == "running"}
     guests = [Resident(sid, row.name, row.node, ha=sid in resources) for sid, row in running.items()]
     guests += [  # those that our token may not see are in no list but HA's own

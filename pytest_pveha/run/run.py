@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from pytest_pveha import __version__
-from pytest_pveha.clock import Clock, LiveClock
+from pytest_pveha.clock import READ, Clock, LiveClock
 from pytest_pveha.errors import (
     CantTell,
     NotMet,
@@ -31,7 +31,7 @@ from pytest_pveha.judge.verdict import Verdict
 from pytest_pveha.observe.answer import yes
 from pytest_pveha.observe.condition import ask, wait_until
 from pytest_pveha.observe.ha import all_known, nobody_moves
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.questions import Contact, Terminal
 from pytest_pveha.observe.state import at_the_end, configuration, software
 from pytest_pveha.observe.state.addresses import Addresses

@@ -13,7 +13,7 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.observe import ha
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, expectation
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,4 +110,4 @@ def _parted(observer: Observer, bundles: list[frozenset[str]]) -> Answer | None:
 
 def homes_of(site: Site) -> Homes:
     """Return the homes by HA's present configuration."""
-    return Homes(site.cluster.ha_rules(site.clock.deadline(READ)), site.nodes)
+    return Homes(site.cluster.ha_rules(), site.nodes)

@@ -22,7 +22,7 @@ from pytest_pveha.observe import ceph
 from pytest_pveha.observe.condition import wait_until
 from pytest_pveha.observe.ha import guarding, led_by, quorum_whole
 from pytest_pveha.observe.journals import Journals
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.bmc_log import BmcLogs
 from pytest_pveha.observe.watchers.explained import Explained
 from pytest_pveha.observe.watchers.milestones import note_fences
@@ -169,7 +169,7 @@ class Injection:
         site = self._observer.site
         if not self._ids:
             with suppress(SiteError):
-                self._ids = site.cluster.node_ids(site.clock.deadline(READ))
+                self._ids = site.cluster.node_ids()
         return self._ids
 
     def _try_first(self, make: Callable[[str], Fault], name: str, *, unattended: bool) -> None:
@@ -188,7 +188,7 @@ class Injection:
         fault = make(self._dead_men.tag(name))
         begin = clock.now().mono
         gone = frozenset[str]().union(*(reach.nodes for reach in standing))
-        manager = site.cluster.manager(clock.deadline(READ))
+        manager = site.cluster.manager()
         guarded = [node for node, lrm in manager.lrms.items() if lrm.guarded and node not in gone]
         with self._session.injected(
             fault, name, at_most=TRIAL_LIMIT, grace=TRIAL_GRACE, trial=True, unattended=unattended
@@ -218,14 +218,14 @@ class Injection:
             PreflightRefused: it cannot be done now.
             NotMet, CantTell: no other node became master.
         """
-        site, deadline = self._observer.site, self._observer.site.clock.deadline
+        site = self._observer.site
         unit, left = "pve-ha-crm", site.nodes
         self.journals.mark()
         with ExitStack() as stopped:
-            while (leading := site.cluster.leading(deadline(READ)).master) not in to.names:
+            while (leading := site.cluster.leading().master) not in to.names:
                 node = left[leading]
                 left -= {node}
-                fault = ServiceStopped(leading, unit, node.units.main_pid(unit, deadline(READ)))
+                fault = ServiceStopped(leading, unit, node.units.main_pid(unit))
                 self._guard.allow(fault, leading)
                 self._guard.interlock(fault.reach, self._session.standing)
                 name = f"{ServiceStopped.kind}-{leading}"

@@ -17,7 +17,6 @@ from pytest_pveha.judge import Measure, downtime, not_moved, time_after_return
 from pytest_pveha.judge.measures.shutdown_policy import stopped_by_policy
 from pytest_pveha.observe import ha, nodes
 from pytest_pveha.observe.condition import Condition
-from pytest_pveha.observe.observer import READ
 from pytest_pveha.scenario.guest_homes import homes_of
 from pytest_pveha.scenario.objectives import Objective, Objectives
 
@@ -59,7 +58,7 @@ class Policy:
 
 def policy_name(site: Site) -> str:
     """Read the site's shutdown policy."""
-    return site.cluster.ha_options(site.clock.deadline(READ))["shutdown_policy"]
+    return site.cluster.ha_options()["shutdown_policy"]
 
 
 def policy_of(

@@ -8,17 +8,15 @@ from pytest_pveha.handles.guest import Guests
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.replicas import JobReport, Replicas
 from pytest_pveha.handles.site import Site
-from pytest_pveha.observe.observer import READ
 from pytest_pveha.terms.guest_id import GuestId
 
 
 def replicas_on(site: Site, guests: Guests, nodes: Iterable[Node]) -> Replicas:
     """Return those of the guests that have an enabled replication job on these nodes; maybe none."""
-    deadline = site.clock.deadline
     states = {}
     for node in nodes:
-        jobs = site.replication.on(node.name, deadline(READ)).values()
-        clock = node.clock_offset(deadline(READ))
+        jobs = site.replication.on(node.name).values()
+        clock = node.clock_offset()
         for guest in guests:
             own = tuple(job for job in jobs if f"{job.vmid}" == GuestId.of(guest.sid).number and not job.disabled)
             if own:

@@ -9,7 +9,7 @@ from typing import Final
 from pytest_pveha.errors import CantTell, NotMet, SiteError
 from pytest_pveha.observe.answer import Answer, cant_tell, unless, yes
 from pytest_pveha.observe.condition import Condition, ask, wait_until
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.unobserved import note_unobserved
 from pytest_pveha.readiness.again import EVERY
 from pytest_pveha.terms.finding import define
@@ -111,10 +111,10 @@ class SameNodes:
 
 def _sizes(observer: Observer) -> dict[str, Size]:
     """Return the size of each node that is online and has reported it."""
-    cluster, deadline = observer.site.cluster, observer.site.clock.deadline
+    cluster = observer.site.cluster
     if not cluster.proxmox:
         return {}
-    memory, cpus = cluster.memory(deadline(READ)), cluster.processors(deadline(READ))
+    memory, cpus = cluster.memory(), cluster.processors()
     return {name: Size(total, cpus[name]) for name, (total, _) in memory.items() if total and cpus.get(name)}
 
 
@@ -126,7 +126,7 @@ def _confirmed(observer: Observer) -> Answer:
     (pve-ha-manager 5.2, Manager.pm, change_service_state and next_state_started).
     """
     site = observer.site
-    services = site.cluster.manager(site.clock.deadline(READ)).services
+    services = site.cluster.manager().services
     waiting: dict[str, list[str]] = {}
     for sid, row in sorted(services.items()):
         if sid in site.guests.sids and row.state == "started" and not row.running:

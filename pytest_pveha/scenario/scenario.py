@@ -9,7 +9,7 @@ from typing import TypeVar
 
 import pytest
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import CantTell, EvidenceError, HealFailed, NotMet, NotThere, SiteError
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.safety.dead_man import GRACE, DeadMen
@@ -30,7 +30,7 @@ from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.copies import RestoredCopy, keep_apart
 from pytest_pveha.observe.fence_paths import survey
 from pytest_pveha.observe.news import expected
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.reachable import answering
 from pytest_pveha.observe.room_latency import measure
 from pytest_pveha.observe.state.addresses import Addresses
@@ -328,7 +328,7 @@ class Scenario:
         nodes, broken_at = self._site.nodes, self._observer.incident.broken_at
         changes = (self._observer.change(f"boot_id/{node.name}") for node in nodes)
         boots = [change for change in changes if change is not None and change[1] >= broken_at]
-        votes = corosync.quorum(next(iter(nodes)), self._clock.deadline(READ))
+        votes = corosync.quorum(next(iter(nodes)))
         if not boots or (votes.expected - len(boots) >= votes.quorum and not without_quorum):
             return rto
         booting = (max(back for _, back in boots) - max(broken_at, min(gone for gone, _ in boots))) // SECOND

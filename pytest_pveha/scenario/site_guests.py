@@ -17,7 +17,6 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.replicas import Replicas
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage_server import Served
-from pytest_pveha.observe.observer import READ
 from pytest_pveha.scenario.migration_targets import untried
 from pytest_pveha.scenario.replicated_guests import replicas_on
 from pytest_pveha.terms.guest_id import GuestId
@@ -37,7 +36,7 @@ class SiteGuests(Guests):
     def on(self, nodes: Nodes | Node) -> Stranded:
         """Return the guests that run on these nodes now; skip the test if there are none."""
         nodes = _several(nodes)
-        manager = self._site.cluster.manager(self._site.clock.deadline(READ))
+        manager = self._site.cluster.manager()
         homes = {sid: name for name in nodes.names for sid in manager.at_work(name)}
         guarded = [name for name in nodes.names if name in manager.lrms and manager.lrms[name].guarded]
         guests = Stranded((guest for guest in self if guest.sid in homes), homes, guarded)
@@ -68,7 +67,7 @@ class SiteGuests(Guests):
         Skips the test if HA's rules allow no such node.
         """
         home = self.home_of(guest)
-        rules = self._site.cluster.ha_rules(self._site.clock.deadline(READ))
+        rules = self._site.cluster.ha_rules()
         if why := rules.untold().get(guest.sid):
             pytest.skip(f"not proven: {why}")
         allowed = rules.candidates().get(guest.sid, frozenset(self._site.nodes.names)) - {home.name}
@@ -90,7 +89,7 @@ class SiteGuests(Guests):
         them, so that the tests of all guests try each node once. Returns ``other_node_for(guest)`` if none is left.
         """
         other = self.other_node_for(guest)
-        rules = self._site.cluster.ha_rules(self._site.clock.deadline(READ))
+        rules = self._site.cluster.ha_rules()
         networks = self.networks
         running = {
             sid: service.node
@@ -110,9 +109,7 @@ class SiteGuests(Guests):
         """
         services = self._services
         return {
-            sid: self._site.cluster.hardware(sid, services[sid].node, self._site.clock.deadline(READ)).networks
-            for sid in self.sids
-            if sid in services
+            sid: self._site.cluster.hardware(sid, services[sid].node).networks for sid in self.sids if sid in services
         }
 
     def with_disk_on(self, storage: Served) -> Guests:
@@ -144,7 +141,7 @@ class SiteGuests(Guests):
 
     @property
     def _services(self) -> dict[str, Service]:
-        return dict(self._site.cluster.manager(self._site.clock.deadline(READ)).services)
+        return dict(self._site.cluster.manager().services)
 
 
 def _several(nodes: Nodes | Node) -> Nodes:

@@ -16,7 +16,6 @@ from pytest_pveha.handles.cluster import Manager
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
-from pytest_pveha.observe.observer import READ
 from pytest_pveha.scenario.ruled_out import rule_out
 
 ASK_MONS = 15.0
@@ -52,7 +51,7 @@ class SiteNodes(Nodes):
 
     def last_neighbours(self) -> tuple[Node, Node]:
         """Return the two nodes with the highest ids. Of three or more nodes, neither has the lowest."""
-        ids = self._site.cluster.node_ids(self._site.clock.deadline(READ))
+        ids = self._site.cluster.node_ids()
         *_, one, after = sorted(self, key=lambda node: ids.get(node.name, 0))
         return one, after
 
@@ -63,7 +62,7 @@ class SiteNodes(Nodes):
 
     def _token_order(self) -> list[Node]:
         """Return the nodes in the order of the token, which is that of their ids; the CRM master first."""
-        ids = self._site.cluster.node_ids(self._site.clock.deadline(READ))
+        ids = self._site.cluster.node_ids()
         order = sorted(self, key=lambda node: ids.get(node.name, 0))
         master = self._manager.master if self._site.cluster.proxmox else ""
         first = next((place for place, node in enumerate(order) if node.name == master), 0)
@@ -116,7 +115,7 @@ class SiteNodes(Nodes):
 
         It is ruled out if one NIC alone carries a bridge: then the site doesn't outlast the loss of that NIC.
         """
-        cards = bonds.cards(node, self._site.clock.deadline(READ))
+        cards = bonds.cards(node)
         redundant = [name for name, switches in self._site.layout.switches.items() if len(switches) > 1]
         if not cards and redundant:
             switches = " and ".join(self._site.layout.switches[redundant[0]])
@@ -124,7 +123,7 @@ class SiteNodes(Nodes):
                 f"not proven: by the inventory {redundant[0]} goes over {switches}, and "
                 f"{node.name} has no bond of the kernel's"
             )
-        if not cards and (alone := ring_cards.cards_alone(node, self._site.clock.deadline(READ))):
+        if not cards and (alone := ring_cards.cards_alone(node)):
             bridge, card = min(alone.items())
             rule_out(
                 f"{node.name} has no bond, so if its NIC {card} fails, the guests on {bridge} are cut off; add a NIC "
@@ -136,10 +135,10 @@ class SiteNodes(Nodes):
 
     def need_links_apart(self) -> None:
         """Skip the test as ruled out if one NIC carries every corosync link of a node."""
-        addresses = self._site.cluster.ring_addresses(self._site.clock.deadline(READ))
+        addresses = self._site.cluster.ring_addresses()
         for node in self:
             own = addresses.get(node.name, ())
-            if len(own) > 1 and (card := ring_cards.only_card(node, own, self._site.clock.deadline(READ))):
+            if len(own) > 1 and (card := ring_cards.only_card(node, own)):
                 rule_out(
                     f"all {len(own)} corosync links of {node.name} go over its NIC {card}, so if it fails, the node "
                     f"loses quorum and resets itself; move a link to another NIC"
@@ -147,4 +146,4 @@ class SiteNodes(Nodes):
 
     @property
     def _manager(self) -> Manager:
-        return self._site.cluster.manager(self._site.clock.deadline(READ))
+        return self._site.cluster.manager()

@@ -17,7 +17,7 @@ from pytest_pveha.judge.measures.writes import mean_of, write_ratio
 from pytest_pveha.judge.rules import WATCHERS
 from pytest_pveha.observe.arbiters import MonWitness
 from pytest_pveha.observe.audits import CLUSTER
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.addresses import Addresses
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.observe.watchers.canary_writes import CanaryWrites
@@ -161,7 +161,7 @@ class Watch:
         site, numbers = self._observer.site, set[str]()
         if guests:
             with suppress(SiteError):
-                numbers = {str(job.vmid) for job in site.replication.jobs(site.clock.deadline(READ)).values()}
+                numbers = {str(job.vmid) for job in site.replication.jobs().values()}
         return [guest for guest in guests if guest.sid in site.replicated or GuestId.of(guest.sid).number in numbers]
 
     def _may_lie_on_ceph(self, guest: Guest) -> bool:
@@ -170,8 +170,8 @@ class Watch:
         if not node or not site.cluster.proxmox:
             return True
         try:
-            storages = site.storages.defined(site.clock.deadline(READ))
-            drives = site.cluster.hardware(guest.sid, node, site.clock.deadline(READ)).drives
+            storages = site.storages.defined()
+            drives = site.cluster.hardware(guest.sid, node).drives
         except SiteError:
             return True
         cephfs = [storage.path for storage in storages.values() if storage.type == "cephfs" and storage.path]

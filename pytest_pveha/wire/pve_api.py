@@ -20,7 +20,7 @@ from urllib.parse import quote
 import requests
 import tenacity
 
-from pytest_pveha.clock import Clock, Deadline, Instant
+from pytest_pveha.clock import READ, Clock, Deadline, Instant
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, TimedOut, Unreachable, UsageError, printable
 from pytest_pveha.wire import ceph_json, redaction
 from pytest_pveha.wire.https import Adapter, KeptConnection, bracketed, hung_up, looks_like_page, protocol_error, root
@@ -134,7 +134,7 @@ class PveApi:
             reraise=True,
         )
 
-    def get(self, path: str, /, *, deadline: Deadline, at: str | None = None, **params: Any) -> Reply:
+    def get(self, path: str, /, *, deadline: Deadline | None = None, at: str | None = None, **params: Any) -> Reply:
         """Return the answer to a GET. Asks the next endpoint if one is gone.
 
         Args:
@@ -147,14 +147,14 @@ class PveApi:
             AuthRefused: certificate, token or privilege.
             ProtocolError: an error of the API, with its ``status``; or an answer that isn't one of the API.
         """
-        return self._ask("GET", path, params, deadline, at)
+        return self._ask("GET", path, params, deadline or self._clock.deadline(READ), at)
 
-    def query(self, path: str, /, *, deadline: Deadline, at: str | None = None, **params: Any) -> Reply:
+    def query(self, path: str, /, *, deadline: Deadline | None = None, at: str | None = None, **params: Any) -> Reply:
         """Return the answer to a POST that changes nothing, such as an agent's ping.
 
         Uses a kept connection, repeats the request if that had died, and raises errors as ``get`` does.
         """
-        return self._ask("POST", path, params, deadline, at)
+        return self._ask("POST", path, params, deadline or self._clock.deadline(READ), at)
 
     def post(self, path: str, /, *, deadline: Deadline, at: str | None = None, **params: Any) -> Reply:
         """Send a POST once. Errors as in ``get``; Unreachable says whether the request may have been carried out."""

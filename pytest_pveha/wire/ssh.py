@@ -28,7 +28,7 @@ import paramiko
 from paramiko.hostkeys import HostKeys
 from paramiko.ssh_exception import IncompatiblePeer
 
-from pytest_pveha.clock import Clock, Deadline, Instant
+from pytest_pveha.clock import READ, Clock, Deadline, Instant, seconds_left
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, TimedOut, Unreachable, UsageError
 from pytest_pveha.wire import login_greeting, redaction
 from pytest_pveha.wire.persistent_shell import KeptShell
@@ -107,12 +107,12 @@ def quote(*words: str | int | Path) -> ShellLine:
     return ShellLine(" ".join(shlex.quote(str(word)) for word in words))
 
 
-def killed_after(deadline: Deadline, late: float = 1.0) -> tuple[str, ...]:
+def killed_after(deadline: Deadline | None, late: float = 1.0) -> tuple[str, ...]:
     """Return the words that kill a program and its children so many seconds after the deadline (timeout(1)).
 
     By default the caller has given up by then, so it never takes the kill for the program's own result.
     """
-    return "timeout", "-s", "KILL", str(max(1, math.ceil(deadline.remaining() + late)))
+    return "timeout", "-s", "KILL", str(max(1, math.ceil(seconds_left(deadline) + late)))
 
 
 class Ssh:
@@ -135,7 +135,7 @@ class Ssh:
         self,
         command: str,
         *,
-        deadline: Deadline,
+        deadline: Deadline | None = None,
         acts: bool = False,
         reads: bool = False,
         input: bytes | None = None,
@@ -155,6 +155,7 @@ class Ssh:
             AuthRefused: host key, user, key or sudo; nothing was run.
             ProtocolError: no SSH server, or one that runs no commands.
         """
+        deadline = deadline or self._clock.deadline(READ)
         for fresh in (False, True):
             if deadline.expired():
                 raise Unreachable(f"{self.target.who}: the deadline had passed before {_short(command)} was sent")

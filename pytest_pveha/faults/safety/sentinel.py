@@ -6,13 +6,13 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from itertools import product
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import HarmSeen, SiteError, StopAsked
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.handles.cluster import GuestRow, Membership
 from pytest_pveha.handles.power_offs import powered_off
 from pytest_pveha.handles.site import Site
-from pytest_pveha.observe.observer import READ, View
+from pytest_pveha.observe.observer import View
 from pytest_pveha.observe.state.traces import read_tasks
 from pytest_pveha.terms.changes import OTHERS, Change, Traces, done_by, who_did
 from pytest_pveha.terms.finding import Finding, carrying, define, in_words
@@ -261,7 +261,7 @@ class Sentinel:
             if not any(fault.fells(sid, was.node) for fault in self._standing)
         }
         try:
-            guests = self.site.cluster.guests(self.site.clock.deadline(READ))
+            guests = self.site.cluster.guests()
         except SiteError:
             self._unlisted(protected)
             return
@@ -297,7 +297,7 @@ class Sentinel:
             if node.name in self.lost:
                 continue
             try:
-                here |= set(node.processes(self.site.clock.deadline(READ)).ages)
+                here |= set(node.processes().ages)
             except SiteError:
                 return
         self._missed = {sid for sid in guests if sid not in here}
@@ -313,7 +313,7 @@ class Sentinel:
             listed = {sid: row for sid in fault.fallen if (row := guests.get(sid)) and row.status == "running"}
             for name in {row.node for row in listed.values()} & {*self.site.nodes.names}:
                 try:
-                    seen = self.site.nodes[name].processes(self.site.clock.deadline(READ)).ages
+                    seen = self.site.nodes[name].processes().ages
                 except SiteError:
                     continue
                 fault.fallen -= {sid for sid, row in listed.items() if row.node == name and sid in seen}
@@ -322,7 +322,7 @@ class Sentinel:
     def _is_down(self, sid: str, node: str) -> bool | None:
         """Whether the guest's node says that it is stopped; None if the node doesn't answer."""
         try:
-            status = self.site.cluster.guest_status(sid, node, self.site.clock.deadline(READ))
+            status = self.site.cluster.guest_status(sid, node)
         except SiteError:
             return None
         self.site.clock.sleep(A_READ)
@@ -331,7 +331,7 @@ class Sentinel:
     def _wished(self, sid: str) -> bool:
         """Whether HA is to keep the guest stopped, or other people's tasks took it down."""
         try:
-            wanted = self.site.cluster.wanted(self.site.clock.deadline(READ)).get(sid, "ignored")
+            wanted = self.site.cluster.wanted().get(sid, "ignored")
             if wanted in ("stopped", "disabled"):
                 return True
             traces = Traces(read_tasks(self.site, self._since))
@@ -346,7 +346,7 @@ class Sentinel:
 
     def _data(self, now: int) -> None:
         try:
-            status = self.site.ceph.status(self.site.clock.deadline(READ))
+            status = self.site.ceph.status()
         except SiteError:
             return
         self.site.clock.sleep(A_READ)

@@ -26,7 +26,7 @@ from pytest_pveha.faults.safety.dead_man import GRACE, Armed, DeadMen, Fired
 from pytest_pveha.faults.safety.sentinel import Sentinel
 from pytest_pveha.observe.answer import cant_tell
 from pytest_pveha.observe.condition import Condition, wait_until
-from pytest_pveha.observe.observer import READ, Observer, View
+from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.reachable import answering
 from pytest_pveha.record.journal import Write
 from pytest_pveha.record.kinds import (
@@ -124,7 +124,7 @@ class Session:
             raise StopAsked(f"stopped: {why}; nothing more is broken")
         plan = {"fault": name, **planned(fault), "trial": trial, "unattended": unattended}
         fault.preflight(observer)
-        guests = observer.site.cluster.guests(observer.site.clock.deadline(READ))
+        guests = observer.site.cluster.guests()
         self._sentinel.learn(observer.look(), guests)
         self.touched = True
         self._register.opened()

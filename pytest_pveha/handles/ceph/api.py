@@ -45,23 +45,23 @@ class Ceph:
     def __init__(self, api: PveApi) -> None:
         self._api = api
 
-    def status(self, deadline: Deadline) -> CephStatus:
+    def status(self, deadline: Deadline | None = None) -> CephStatus:
         """GET /cluster/ceph/status, of Octopus or later (earlier versions nest the osdmap once more)."""
         path = "/cluster/ceph/status"
         return status_of(an_object(self._told(path, deadline), f"GET {path}"))
 
-    def flags(self, deadline: Deadline) -> frozenset[str]:
+    def flags(self, deadline: Deadline | None = None) -> frozenset[str]:
         """Return the flags of the whole cluster: GET /cluster/ceph/flags."""
         path = "/cluster/ceph/flags"
         rows = some_rows(self._told(path, deadline), f"GET {path}")
         flags = once(((row.word("name"), row.truth("value", False)) for row in rows), f"GET {path}")
         return frozenset(name for name, is_set in flags.items() if is_set)
 
-    def daemons(self, nodes: Iterable[str], deadline: Deadline) -> CephDaemons:
+    def daemons(self, nodes: Iterable[str], deadline: Deadline | None = None) -> CephDaemons:
         """Return each node's daemons, according to the first of these nodes that has Ceph."""
         return _of_first(nodes, lambda node: self._daemons(node, deadline))
 
-    def metadata_servers(self, nodes: Iterable[str], deadline: Deadline) -> tuple[Mds, ...]:
+    def metadata_servers(self, nodes: Iterable[str], deadline: Deadline | None = None) -> tuple[Mds, ...]:
         """Return all metadata servers, according to the first of these nodes that has Ceph.
 
         Source: pve-manager 9.2.11, API2/Ceph/MDS.pm.
@@ -73,7 +73,7 @@ class Ceph:
 
         return _of_first(nodes, ask)
 
-    def _daemons(self, node: str, deadline: Deadline) -> CephDaemons:
+    def _daemons(self, node: str, deadline: Deadline | None) -> CephDaemons:
         """Combine GET /nodes/{n}/ceph/osd (a CRUSH tree), …/mon, and the host name that each OSD reports.
 
         A CRUSH bucket may have another name than its node: ``pve1-ssd`` and ``pve1-hdd`` if each class has a root of
@@ -96,7 +96,7 @@ class Ceph:
                 osds[host] = (*osds.get(host, ()), osd)
         return CephDaemons(osds, placed)
 
-    def _told(self, path: str, deadline: Deadline) -> Any:
+    def _told(self, path: str, deadline: Deadline | None) -> Any:
         """Return the API's answer. If the asked node has no Ceph, ask the others until one has it."""
         try:
             return self._api.get(path, deadline=deadline).value
@@ -108,7 +108,7 @@ class Ceph:
             if endpoint.name in self._api.shunned:
                 continue
             try:
-                return self._api.get(path, deadline=deadline.sooner(TRY_SECONDS), at=endpoint.name).value
+                return self._api.get(path, deadline=deadline and deadline.sooner(TRY_SECONDS), at=endpoint.name).value
             except Unreachable:
                 continue
             except ProtocolError as error:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from pytest_pveha.clock import Deadline
+from pytest_pveha.clock import Deadline, seconds_left
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.ceph.maps import (
     CrushPlace,
@@ -44,7 +44,7 @@ def words(*command: str, patience: int = CEPH_TIMEOUT) -> tuple[str, ...]:
     return ("timeout", str(patience + 2), "ceph", "--connect-timeout", str(patience), *command)
 
 
-def status(node: Node, deadline: Deadline) -> CephStatus:
+def status(node: Node, deadline: Deadline | None = None) -> CephStatus:
     """Return health, mons, OSDs and the states of placement groups."""
     return status_of(_object(node, deadline, "status"))
 
@@ -89,7 +89,7 @@ def mons(node: Node, deadline: Deadline) -> Mons:
     return mons_of(_object(node, deadline, "quorum_status"))
 
 
-def mon_in_quorum(node: Node, deadline: Deadline) -> bool:
+def mon_in_quorum(node: Node, deadline: Deadline | None = None) -> bool:
     """Return whether the mon on that node, which must have the node's name, says that it is in quorum.
 
     Asks through the mon's socket. ``quorum_status`` would return the answer of any reachable mon, such as the
@@ -140,7 +140,7 @@ def reweight(osd: int, weight: float) -> tuple[str, ...]:
     return words("osd", "reweight", str(osd), str(weight))
 
 
-def _object(node: Node, deadline: Deadline, *command: str) -> JsonObject:
+def _object(node: Node, deadline: Deadline | None, *command: str) -> JsonObject:
     return an_object(_told(node, deadline, *command), _where(node, command))
 
 
@@ -148,13 +148,13 @@ def _where(node: Node, command: tuple[str, ...]) -> str:
     return f"node {node.name}: `ceph {' '.join(command)}`"
 
 
-def _told(node: Node, deadline: Deadline, *command: str) -> Any:
+def _told(node: Node, deadline: Deadline | None, *command: str) -> Any:
     """Return the command's answer from JSON.
 
     Raises:
         ProtocolError: no answer in time, as without a quorum of mons, or the answer isn't JSON.
     """
-    patience = max(1, min(CEPH_TIMEOUT, int(deadline.remaining()) - 2))
+    patience = max(1, min(CEPH_TIMEOUT, int(seconds_left(deadline)) - 2))
     result = node.ssh.run(quote(*words(*command, "-f", "json", patience=patience)), deadline=deadline)
     where = _where(node, command)
     errors = " ".join(result.stderr.decode(errors="replace").split())[:200]

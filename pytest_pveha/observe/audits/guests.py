@@ -7,7 +7,6 @@ from typing import Final
 from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.audits import invariant
 from pytest_pveha.observe.audits.scene import Scene
-from pytest_pveha.observe.observer import READ
 from pytest_pveha.terms.finding import define
 
 TWICE: Final = define(
@@ -72,7 +71,7 @@ def _services(scene: Scene) -> Answer:
 
     A service whose state others have configured since the run began may still be on its way.
     """
-    manager = scene.observer.site.cluster.manager(scene.observer.site.clock.deadline(READ))
+    manager = scene.observer.site.cluster.manager()
     wanted, before = _wanted(scene), scene.found.wanted
     asked = {
         sid: "stopped" if state == "disabled" else state
@@ -93,7 +92,7 @@ def _wanted(scene: Scene) -> dict[str, str]:
     site = scene.observer.site
     if not site.cluster.proxmox:
         return {}
-    resources = site.cluster.ha_rules(site.clock.deadline(READ)).resources
+    resources = site.cluster.ha_rules().resources
     states = {sid: row.get("state", "started") for sid, row in resources.items()}
     return {sid: "started" if state == "enabled" else state for sid, state in states.items()}
 
@@ -103,5 +102,5 @@ def _removed(scene: Scene) -> list[str]:
     site = scene.observer.site
     if not site.cluster.proxmox:
         return []
-    there = site.cluster.guests(site.clock.deadline(READ))
+    there = site.cluster.guests()
     return [sid for sid in site.guests.sids if sid in scene.found.guests and sid not in there]

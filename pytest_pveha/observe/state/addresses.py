@@ -9,7 +9,7 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.handles.port_probe import address_of
 from pytest_pveha.handles.services import Cards, is_mac
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 
 
 def successor(old: str, before: Cards, now: Cards) -> str:
@@ -45,7 +45,7 @@ class Addresses:
         for guest in site.guests:
             if _hosts(guest) and guest.sid in places and site.cluster.proxmox:
                 with suppress(SiteError):
-                    self._cards[guest.sid] = site.cluster.cards(guest.sid, places[guest.sid], site.clock.deadline(READ))
+                    self._cards[guest.sid] = site.cluster.cards(guest.sid, places[guest.sid])
 
     @property
     def guests(self) -> list[Guest]:
@@ -59,14 +59,14 @@ class Addresses:
             SiteError: the guest or its configuration can't be read.
         """
         site, sid = self._observer.site, guest.sid
-        now = site.cluster.cards(sid, node, site.clock.deadline(READ))
+        now = site.cluster.cards(sid, node)
         asked = {host: address_of(guest.moved.get(host, host)) for host in _hosts(guest)}
         found = {old: new for old in asked.values() if (new := successor(old, self._cards[sid], now))}
         # at another guest's address that one would answer
         taken = {address_of(one.moved.get(host, host)) for one in site.guests for host in _hosts(one) if found}
         if not found or taken.intersection(found.values()):
             return {}
-        if not all(map(is_mac, site.cluster.guest_addresses(sid, node, site.clock.deadline(READ)))):
+        if not all(map(is_mac, site.cluster.guest_addresses(sid, node))):
             del self._cards[sid]
             return {}
         self._cards[sid] = now

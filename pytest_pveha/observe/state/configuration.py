@@ -18,7 +18,7 @@ from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.configuration import ENABLED, MOUNTED, READ_ONLY, RUNS, SAME, USUAL
 from pytest_pveha.handles.digests import difference, showing
 from pytest_pveha.observe.ceph_map import ASK, told_by
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.traces import read_requests, read_tasks
 from pytest_pveha.terms.changes import SLACK, Change, Traces, who_did
 from pytest_pveha.terms.finding import Code, Finding, define
@@ -127,7 +127,7 @@ def read(observer: Observer, names: Iterable[str]) -> dict[str, dict[str, str]]:
             found |= files | {_FILES: {}}
     if site.cluster.proxmox:
         with suppress(SiteError):
-            resources = site.cluster.ha_rules(site.clock.deadline(READ)).resources
+            resources = site.cluster.ha_rules().resources
             found[RESOURCES] = {sid: _resource(row) for sid, row in resources.items()}
     if site.has_ceph:
         with suppress(SiteError):

@@ -20,7 +20,7 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.agent import Agent
 from pytest_pveha.handles.application import Page
 from pytest_pveha.handles.guest import Guest
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.finding import Finding, define
 
 LOOKS = 3
@@ -101,7 +101,7 @@ def read_marks(observer: Observer, guests: Collection[Guest]) -> dict[str, Marks
             texts[page.url] = texts.get(page.url, text) & text
     places: dict[str, str] = {}
     with suppress(SiteError):
-        places = {sid: row.node for sid, row in site.cluster.guests(site.clock.deadline(READ)).items()}
+        places = {sid: row.node for sid, row in site.cluster.guests().items()}
     return {guest.sid: _marks(observer, guest, places.get(guest.sid, ""), texts, issued) for guest in guests}
 
 

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 
+from pytest_pveha.clock import READ
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles import leftovers
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.cluster import Rules
 from pytest_pveha.observe.ceph_map import ASK, settled, told_by
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.changes import STAYS, Change, Traces, done_by, who_did
 from pytest_pveha.terms.requests import CEPH_FLAGS, GROUP, OPTION, RESOURCE, RULE
 from pytest_pveha.terms.tasks import What
@@ -43,7 +44,7 @@ def of_the_cluster(observer: Observer) -> dict[str, str]:
     if not site.cluster.proxmox:
         return settings
     try:
-        settings |= _rules(site.cluster.ha_rules(deadline(READ))) | {RULES: "read"}
+        settings |= _rules(site.cluster.ha_rules()) | {RULES: "read"}
     except SiteError:
         settings[RULES] = UNKNOWN
     try:
@@ -52,14 +53,14 @@ def of_the_cluster(observer: Observer) -> dict[str, str]:
     except SiteError:
         settings |= {f"{OPTION}{name}": UNKNOWN for name in OPTIONS}
     try:
-        settings["HA armed"] = {True: "yes", False: "no", None: UNKNOWN}[site.cluster.armed(deadline(READ))]
-        settings["in maintenance"] = _list(site.cluster.manager(deadline(READ)).maintenance)
+        settings["HA armed"] = {True: "yes", False: "no", None: UNKNOWN}[site.cluster.armed()]
+        settings["in maintenance"] = _list(site.cluster.manager().maintenance)
     except SiteError:
         settings |= {"HA armed": UNKNOWN, "in maintenance": UNKNOWN}
     if site.has_ceph:
         try:
-            settings[CEPH_FLAGS] = _list(site.ceph.flags(deadline(READ)))
-            status, whole = settled(observer, lambda: site.ceph.status(deadline(READ)))
+            settings[CEPH_FLAGS] = _list(site.ceph.flags())
+            status, whole = settled(observer, lambda: site.ceph.status())
             settings["Ceph placement groups"] = {"yes": CLEAN, "no": UNCLEAN}.get(whole.verdict, UNKNOWN)
             settings["Ceph mons in quorum"] = _list(status.quorum)
         except SiteError:
@@ -139,7 +140,7 @@ def by_others(found: Mapping[str, str], now: Mapping[str, str], requested: Colle
 
 def with_present_rules(observer: Observer, found: Mapping[str, str]) -> dict[str, str]:
     """Return these settings with HA's rules, groups and resources as they are now. SiteError if those can't be read."""
-    rules = observer.site.cluster.ha_rules(observer.site.clock.deadline(READ))
+    rules = observer.site.cluster.ha_rules()
     return {key: text for key, text in found.items() if not key.startswith(_OF_RULES)} | _rules(rules)
 
 

@@ -6,6 +6,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
+from pytest_pveha.clock import READ
 from pytest_pveha.errors import CantTell, SiteError
 from pytest_pveha.handles.cluster import NOBODY, Manager
 from pytest_pveha.handles.node import BOOT_ID, Node
@@ -13,7 +14,7 @@ from pytest_pveha.handles.units import is_active
 from pytest_pveha.observe.answer import Answer, yes
 from pytest_pveha.observe.clocks import wrong_clock
 from pytest_pveha.observe.condition import Condition, wait_until
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import configuration, settings
 from pytest_pveha.observe.storages import at_hand
 from pytest_pveha.terms.changes import STAYS, Change, Traces, done_by, who_did
@@ -96,7 +97,7 @@ def outline(observer: Observer) -> Snapshot:
     if view.membership is None or not view.whole:
         raise SiteError(f"the site cannot be seen: {view.trouble}")
     manager = view.manager or NOBODY
-    guests = site.cluster.guests(site.clock.deadline(READ))
+    guests = site.cluster.guests()
     nodes = {
         name: (manager.nodes.get(name, "unknown") if view.manager else "online") if online else "offline"
         for name, online in sorted(view.membership.online.items())
@@ -111,7 +112,7 @@ def outline(observer: Observer) -> Snapshot:
         boot_ids={},
         guarded={name: _guarded(manager, name) for name in nodes},
         clocks={name: clock for name in stale if (clock := wrong_clock(observer, manager, name))},
-        wanted=site.cluster.wanted(site.clock.deadline(READ)) if view.manager else None,
+        wanted=site.cluster.wanted() if view.manager else None,
         stuck=sorted(name for name, lrm in manager.lrms.items() if lrm.stuck and nodes.get(name) == "online"),
     )
 
@@ -148,7 +149,7 @@ def _as_it_is(observer: Observer, sid: str, shown: str, seen: Snapshot) -> str:
     status, node = Placement.of(shown)
     if status == "running" or seen.services.get(sid) != str(Placement("started", node)):
         return shown
-    now = observer.site.cluster.guest_status(sid, node, observer.site.clock.deadline(READ))
+    now = observer.site.cluster.guest_status(sid, node)
     return str(Placement(now, node)) if now == "running" else shown
 
 

@@ -11,7 +11,6 @@ from pytest_pveha.handles.cluster import RecentTask
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.power_offs import power_offs
 from pytest_pveha.handles.site import Site
-from pytest_pveha.observe.observer import READ
 from pytest_pveha.terms.changes import SLACK, own_power_offs
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.requests import ChangeRequest
@@ -35,14 +34,14 @@ def read_tasks(site: Site, since: float) -> list[Task]:
     Raises:
         SiteError: the API doesn't answer.
     """
-    recent = site.cluster.recent_tasks(since, site.clock.deadline(READ)) if site.cluster.proxmox else ()
+    recent = site.cluster.recent_tasks(since) if site.cluster.proxmox else ()
     return [as_task(task, site.clock.now().utc / SECOND) for task in recent]
 
 
 def read_power_offs(site: Site, node: Node, sids: Collection[str], since: float, tasks: Sequence[Task]) -> list[Task]:
     """Return when these guests are known to have powered themselves off on the node, unasked by these tasks."""
     try:
-        offs = power_offs(node, since, site.clock.deadline(READ))
+        offs = power_offs(node, since)
     except SiteError:
         return []
     named = {GuestId.of(sid).number: sid for sid in sids}

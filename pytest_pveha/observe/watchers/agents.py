@@ -6,7 +6,7 @@ from typing import Final
 
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError
 from pytest_pveha.handles.agent import AgentAway, Inside
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.guest_id import GuestId
 
 EVERY: Final = 4
@@ -36,7 +36,7 @@ class AgentProbe:
         asked."""
         site, node = self._observer.site, ""
         try:
-            node = self._node or site.cluster.guests(site.clock.deadline(READ))[self.subject].node
+            node = self._node or site.cluster.guests()[self.subject].node
             if node not in self._inside:
                 self._inside[node] = site.inside(self.subject, node)
             self._inside[node].ping(site.clock.deadline(AGENT_TIMEOUT))
@@ -64,7 +64,7 @@ class AgentProbe:
         offline."""
         site = self._observer.site
         try:
-            membership = site.cluster.membership(site.clock.deadline(READ))
+            membership = site.cluster.membership()
         except SiteError:
             return False
         return membership.quorate and membership.online.get(node) is False

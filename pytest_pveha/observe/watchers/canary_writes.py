@@ -17,7 +17,7 @@ from pytest_pveha.handles.canary import PART, Canary, ProgramFailed, WriterStatu
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.observe.answer import Answer, cant_tell, no, together, wrong, yes
 from pytest_pveha.observe.condition import Condition, wait_until
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.durable_writes import DurableWrites
 from pytest_pveha.record.kinds import LedgerAnswer, LedgerSilent, LedgerStart
 from pytest_pveha.terms.finding import define
@@ -108,7 +108,7 @@ class CanaryWrites:
         answers: dict[str, Answer] = {}
 
         def write(observer: Observer) -> Answer:
-            rows = site.cluster.guests(site.clock.deadline(READ))
+            rows = site.cluster.guests()
             for guest in site.guests:
                 row = rows.get(guest.sid)
                 if not guest.canary or row is None or row.status != "running":
@@ -349,7 +349,7 @@ class Reader:
 
     def _canary(self) -> Canary:
         if not self._node:
-            rows = self._site.cluster.guests(self._clock.deadline(READ))
+            rows = self._site.cluster.guests()
             if self._guest.sid not in rows:
                 raise ProtocolError(f"{self._guest.sid}: the cluster has no such guest")
             self._node = rows[self._guest.sid].node

@@ -10,7 +10,7 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.cluster import RecentTask
 from pytest_pveha.handles.node import Node
-from pytest_pveha.observe.observer import READ, Observer, View
+from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.state.traces import as_task, read_power_offs
 from pytest_pveha.record.kinds import TaskRecord, TasksLine
 from pytest_pveha.terms.changes import SHUTS_DOWN, SLACK
@@ -80,7 +80,7 @@ class ClusterTasks:
 
     def _read(self) -> None:
         site, self._read_at = self._observer.site, self._now()
-        for task in site.cluster.recent_tasks(self._since, site.clock.deadline(READ)) if site.cluster.proxmox else ():
+        for task in site.cluster.recent_tasks(self._since) if site.cluster.proxmox else ():
             self._tasks[task.type, task.id, task.node, task.began] = task, as_task(task, self._read_at + EVERY)
 
     def _now(self) -> float:
@@ -91,7 +91,7 @@ def work_under_way(observer: Observer) -> str:
     """Return the backups, restores and other copies that load the cluster now; empty if none is known."""
     site = observer.site
     with suppress(SiteError):
-        tasks = site.cluster.running_tasks(site.clock.deadline(READ)) if site.cluster.proxmox else ()
+        tasks = site.cluster.running_tasks() if site.cluster.proxmox else ()
         return ", ".join(f"the task {task.type} on {task.node}" for task in tasks if task_type(task.type).copies)
     return ""
 
@@ -100,7 +100,7 @@ def first_failure(observer: Observer, sid: str, since: float) -> str:
     """Return why the guest's first start or migration since then (epoch s) failed; empty if none is known to."""
     site = observer.site
     with suppress(SiteError):
-        for task in sorted(site.cluster.recent_tasks(since, site.clock.deadline(READ)), key=lambda task: task.began):
+        for task in sorted(site.cluster.recent_tasks(since), key=lambda task: task.began):
             if task.error and task.id == GuestId.of(sid).number and starts_or_moves(task.type):
                 return _why(observer, task)
     return ""
@@ -111,6 +111,6 @@ def _why(observer: Observer, task: RecentTask) -> str:
     site = observer.site
     if What.MOVED in task_type(task.type).does:
         with suppress(SiteError):
-            log = site.copies.log(task.upid, task.node, site.clock.deadline(READ))
+            log = site.copies.log(task.upid, task.node)
             return next((line for line in log if _TROUBLE.search(line)), task.error)[:QUOTED]
     return task.error[:QUOTED]

@@ -6,7 +6,7 @@ from collections.abc import Collection
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.kinds import Seen
 
 ACKNOWLEDGED = "fencing: acknowledged - got agent lock for node '{node}'"
@@ -23,8 +23,8 @@ def note_fences(observer: Observer, victims: Collection[str]) -> None:
         if node.name in victims or node.name in site.cluster.shunned:
             continue
         try:
-            offset = node.clock_offset(clock.deadline(READ))
-            lines = node.journal(observer.incident.since, ("pve-ha-crm",), clock.deadline(READ))
+            offset = node.clock_offset()
+            lines = node.journal(observer.incident.since, ("pve-ha-crm",))
         except SiteError:
             continue
         now = clock.now()

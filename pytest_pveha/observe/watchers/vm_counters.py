@@ -14,7 +14,7 @@ from typing import Final
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.vm_counts import Counts
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.unobserved import note_unobserved
 from pytest_pveha.observe.watchers.registry import Watchers, watcher
 from pytest_pveha.record.kinds import Seen
@@ -101,7 +101,7 @@ class VmCounters:
             if self._observer.last(f"membership/{name}") != "offline":
                 with suppress(SiteError):
                     asked = self._clock.now().mono
-                    vms = site.cluster.vm_counts(name, self._clock.deadline(READ))
+                    vms = site.cluster.vm_counts(name)
                     with self._lock:
                         for sid, counts in vms.items():
                             self._note(sid, name, counts, asked)

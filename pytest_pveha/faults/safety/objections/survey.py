@@ -8,14 +8,14 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import TypeVar
 
-from pytest_pveha.clock import Deadline
+from pytest_pveha.clock import READ, Deadline
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.handles import capacity
 from pytest_pveha.handles.cluster import GuestRow, Membership, Rules
 from pytest_pveha.handles.node import ADDRESSES, PROCESSES, VOTES, WAY, Node
 from pytest_pveha.handles.shell_reading import Answers, Reading, printed
-from pytest_pveha.observe.observer import READ, Observer
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.finding import Finding
 
 T = TypeVar("T")
