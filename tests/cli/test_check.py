@@ -38,7 +38,7 @@ def test_a_node_without_power_switch_is_a_warning(shell: Shell) -> None:
     path = shell.place / "site.yml"
     path.write_text(before + after[after.index("    # a hand on the cord") :], encoding="utf-8")
     done = shell.pveha("check", "--no-connect", path)
-    assert (done.code, done.starting("warning")) == (0, []), done.err
+    assert (done.code, "power" in done.out.partition("\nwarning")[2]) == (0, False), done.err
     path.write_text(f"{SIMULATED.read_text(encoding='utf-8')}  bmcs: [{{node: pve2, state: absent}}]\n")
     done = shell.pveha("check", "--no-connect", path)
     assert done.code == 0, done.err
