@@ -31,8 +31,8 @@ cluster:
     #   "192.0.2.11": "5A:0C:…"     # SHA-256, as `pvenode cert info` prints it; one for each endpoint
 
 # --------------------------------------------------------------------------------------------------------- the nodes
-# By the name PVE gives them. A node needs one way to lose its power (bmc, pdu or operator), or the power tests on it
-# are reported as not proven.
+# By the name PVE gives them. Tests lose a node by its bmc, pdu or operator. A node without any is isolated instead,
+# and no power is cut.
 nodes:
   pve1:
     address: 192.0.2.11       # management network; better not one that a test cuts
