@@ -347,8 +347,8 @@ def _gaps(verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]]) -> Ite
     missing = Counter((item["reason"], item["finding"]["remedy"]) for item in rest if _is_not_selected(item))
     for (reason, remedy), count in missing.items():
         yield Open(f"{_tests(count)} {reason}", remedy)
-    measured_any = any(test["claims"] for test in tests)  # otherwise a wider scope would prove nothing more
-    if measured_any and verdict["scope"] == "covering":
+    broke = any(test["phases"] for test in tests)  # a wider scope is no advice for a run without faults
+    if broke and verdict["scope"] == "covering":
         yield from _never_proven(verdict)
     looking = sum(left_out.ONLY_LOOKS.name in row["left_out"] for row in verdict.get("requirements") or ())
     if looking:
@@ -365,7 +365,7 @@ def _gaps(verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]]) -> Ite
             for item in unseen
         )
         yield Open(words.short(f"Not measured: {', '.join(kinds)}"), "See what was not tested, and why")
-    if measured_any and verdict["scope"] != "covering":
+    if broke and verdict["scope"] != "covering":
         yield from _never_proven(verdict)
 
 
