@@ -65,8 +65,8 @@ def test_it_is_planned(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     now = site.clock.now()
     told = Membership("lab", True, {"pve1": True}, Exchange(now, now, "pve1"))
     rows = {"vm:101": GuestRow("vm:101", "", "pve1", "running", None, 0)}
-    monkeypatch.setattr(BareCluster, "membership", lambda cluster, deadline, at=None: told)
-    monkeypatch.setattr(BareCluster, "guests", lambda cluster, deadline: rows)
+    monkeypatch.setattr(BareCluster, "membership", lambda cluster, deadline=None, at=None: told)
+    monkeypatch.setattr(BareCluster, "guests", lambda cluster, deadline=None: rows)
     scene = live_scene(site)
     assert (scene.cluster, scene.nodes, scene.master, dict(scene.busy)) == ("lab", ("pve1",), "", {})
     assert [(guest.id, guest.node, guest.ha) for guest in scene.guests] == [("vm:101", "pve1", False)]
