@@ -64,7 +64,7 @@ def backup_verification_failed(site: Site) -> None:
     "a disk of the backup server forgets bits",
     caught_by="suites/backup/test_restore.py::test_restored_beside_itself[vm:101]",
     verdict="rejected",
-    finds="not-met",
+    finds="restore-failed",
     naming=("CRC",),
     site="backups",
 )
@@ -104,7 +104,7 @@ def backup_too_old(site: Site) -> None:
     "somebody made them by hand as root, or the storage was given another token",
     caught_by="suites/backup/test_restore.py::test_restored_beside_itself[vm:101]",
     verdict="rejected",
-    finds="not-met",
+    finds="restore-failed",
     naming=("backup owner check failed",),
     site="backups",
     also=[
@@ -126,8 +126,8 @@ def backup_owner_wrong(site: Site) -> None:
     "the key lay on the cluster alone, which was installed anew",
     caught_by="suites/backup/test_restore.py::test_restored_beside_itself[vm:101]",
     verdict="not proven",
-    finds="refused",
-    naming=("vm:9000", "/etc/pve/priv/storage"),
+    finds="restore-no-key",
+    naming=("pve1", "backup/vm/101"),
     site="backups",
     also=[
         Catch(
@@ -184,7 +184,7 @@ def disk_not_backed_up(site: Site) -> None:
     "it has one power supply, or its network card hangs under load",
     caught_by="suites/backup/test_restore.py::test_restored_beside_itself[vm:101]",
     verdict="rejected",
-    finds="not-met",
+    finds="restore-failed",
     naming=("connection reset by peer",),
     site="backups",
 )
@@ -201,7 +201,7 @@ def pbs_gone_in_mid_restore(site: Site) -> None:
     "its worker was killed after its last step, or a version forgot it",
     caught_by="suites/backup/test_restore.py::test_restored_beside_itself[vm:101]",
     verdict="rejected",
-    finds="not-met",
+    finds="copy-locked",
     naming=("vm:101", "vm:9000"),
     site="backups",
 )
@@ -227,7 +227,7 @@ def restore_slow(site: Site) -> None:
     "its boot order names a disk that the backup leaves out",
     caught_by="suites/backup/test_restore.py::test_restored_beside_itself[vm:101]",
     verdict="rejected",
-    finds="not-met",
+    finds="copy-not-booting",
     naming=("vm:101",),
     site="backups",
 )

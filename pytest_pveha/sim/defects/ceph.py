@@ -44,8 +44,8 @@ def pool_min_size_one(site: Site) -> None:
     "the CRUSH rule was made when there was one host, and keeps OSDs apart, not hosts",
     caught_by="suites/storage/test_ceph_host_loss.py::test_ceph_survives_the_loss_of_a_host[other-1]",
     verdict="not proven",
-    finds="refused",
-    naming=("ok-to-stop",),
+    finds="ceph-not-ok-to-stop",
+    naming=("0, 1",),
     site="ceph for guests",
 )
 def copies_share_a_host(site: Site) -> None:
@@ -112,7 +112,7 @@ def ceph_flag_forgotten(site: Site) -> None:
     "osd_max_backfills was set to 0 during a migration, or the mClock scheduler gives recovery nothing",
     caught_by="suites/storage/test_osd_failure.py::test_lost_osd_is_rebuilt[other-1]",
     verdict="rejected",
-    finds="not-met",
+    finds="rebuild-stalled",
     site="ceph for guests",
     long=True,
 )
@@ -125,7 +125,7 @@ def recovery_never_ends(site: Site) -> None:
     "recovery was throttled for the clients' sake, or the cluster network fell back to 100 Mbit/s",
     caught_by="suites/storage/test_osd_failure.py::test_lost_osd_is_rebuilt[other-1]",
     verdict="rejected",
-    finds="not-met",
+    finds="ceph-not-clean",
     naming=("backfill_wait",),
     site="small ceph",
     long=True,
@@ -152,8 +152,7 @@ def rebuild_starves_clients(site: Site) -> None:
     "a replacement disk that is smaller than the others, and no warning before 85 %",
     caught_by="suites/storage/test_osd_failure.py::test_lost_osd_is_rebuilt[other-1]",
     verdict="not proven",
-    finds="refused",
-    naming=("osd.0",),
+    finds="ceph-rebuild-too-big",
     site="ceph for guests",
 )
 def survivor_nearly_full(site: Site) -> None:
@@ -246,7 +245,7 @@ def second_loss_hangs(site: Site) -> None:
     "osd_heartbeat_grace was raised to quieten flapping OSDs",
     caught_by="suites/storage/test_ceph_network.py::test_network_of_one_host[other-1-cluster]",
     verdict="rejected",
-    finds="not-met",
+    finds="osd-not-down",
     site="ceph for guests",
 )
 def osd_grace_too_long(site: Site) -> None:
@@ -258,7 +257,7 @@ def osd_grace_too_long(site: Site) -> None:
     "the third was removed with its node, and never made anew",
     caught_by="suites/storage/test_ceph_host_loss.py::test_ceph_survives_the_loss_of_a_host[other-1]",
     verdict="not proven",
-    finds="refused",
+    finds="ceph-mons-too-few",
     site="ceph for guests",
 )
 def two_mons_only(site: Site) -> None:
@@ -280,7 +279,7 @@ def mon_stays_away(site: Site) -> None:
     "each has an arbiter of its own, and the mons of the other room score better, or are of lower ranks",
     caught_by="suites/stretched/test_intersite_cut.py::test_intersite_cut",
     verdict="rejected",
-    finds="not-met",
+    finds="arbiters-disagree",
     naming=("pve1", "pve2", "pve3", "pve4"),
     site="two rooms with ceph",
     long=True,

@@ -130,7 +130,7 @@ def answers_slower_after_recovery(site: Site) -> None:
     "its database did not come back with it, or came back elsewhere",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="rejected",
-    finds="not-met",
+    finds="guests-not-responding",
     site="web pages",
     long=True,
     left="no longer true: .*HTTP 503.*",

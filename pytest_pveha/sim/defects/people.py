@@ -68,7 +68,7 @@ def operator_vanishes(site: Site) -> None:
     "the runbook's command was typed into the wrong window, and its error was not read",
     caught_by="suites/stretched/test_dr_procedure.py::test_dr_procedure[other-room]",
     verdict="rejected",
-    finds="not-met",
+    finds="guests-not-started",
     naming=("pve3", "pve4", "vm:101", "pve1"),
     site="two rooms by hand",
     long=True,

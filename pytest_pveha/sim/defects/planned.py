@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     "its update failed half-way, or its repository is not the others'",
     caught_by="suites/upgrade/test_rolling.py::test_rolling_restart_of_ha",
     verdict="rejected",
-    finds="not-met",
+    finds="versions-differ-afterwards",
     naming=("pve3",),
     also=[
         Catch(
@@ -76,7 +76,7 @@ def watchdog_nearly_fires(site: Site) -> None:
     "its LRM came up with the old status file, or waits for storage that is slow to appear",
     caught_by="suites/nodes/test_clean_reboot.py::test_clean_reboot[other-1]",
     verdict="rejected",
-    finds="not-met",
+    finds="guests-not-started",
     site="conditional shutdown",
     long=True,
 )
@@ -89,7 +89,7 @@ def stays_frozen(site: Site) -> None:
     "a passed-through device, a local ISO image or a CPU type that the other nodes lack",
     caught_by="suites/nodes/test_clean_reboot.py::test_clean_reboot[other-1]",
     verdict="rejected",
-    finds="not-met",
+    finds="loss-not-noticed",
     site="migrating shutdown",
     long=True,
 )
@@ -112,7 +112,7 @@ def guest_cannot_migrate(site: Site) -> None:
     "a script for the UPS or the backup shuts guests down through PVE, which remembers it as a wish",
     caught_by="suites/nodes/test_clean_reboot.py::test_clean_reboot[other-1]",
     verdict="rejected",
-    finds="not-met",
+    finds="taken-out-of-ha",
     site="conditional shutdown",
     long=True,
 )
@@ -129,7 +129,7 @@ def guest_lost_on_shutdown(site: Site) -> None:
     "a network file system whose server is gone cannot be unmounted, and systemd waits",
     caught_by="suites/nodes/test_clean_reboot.py::test_clean_reboot[other-1]",
     verdict="rejected",
-    finds="not-met",
+    finds="loss-not-noticed",
     site="migrating shutdown",
     long=True,
 )
@@ -197,7 +197,7 @@ def storage_hangs_after_migration(site: Site) -> None:
     "somebody shortened the unit's stop timeout in a drop-in, to make reboots faster",
     caught_by="suites/nodes/test_clean_reboot.py::test_clean_reboot[other-1]",
     verdict="rejected",
-    finds="not-met",
+    finds="reset-during-shutdown",
     site="conditional shutdown",
 )
 def reboot_trips_watchdog(site: Site) -> None:
@@ -213,7 +213,7 @@ def reboot_trips_watchdog(site: Site) -> None:
     "the LRMs run a version that does not know the policy; the package was updated and they were not restarted",
     caught_by="suites/nodes/test_clean_reboot.py::test_clean_reboot[other-1]",
     verdict="rejected",
-    finds="not-met",
+    finds="guests-not-started",
     site="migrating shutdown",
     long=True,
 )
@@ -226,7 +226,7 @@ def policy_not_obeyed(site: Site) -> None:
     "whoever patched the manager for planned work forgot that others may fail meanwhile",
     caught_by="suites/nodes/test_maintenance.py::test_loss_while_another_node_is_off[other-1]",
     verdict="rejected",
-    finds="not-met",
+    finds="not-fenced",
     site="five nodes",
     long=True,
 )
@@ -258,7 +258,7 @@ def maintenance_not_left(site: Site) -> None:
     "the manager dropped the rule as one that it cannot keep, which it says once and nobody reads",
     caught_by="suites/nodes/test_failback.py::test_failback[other-1]",
     verdict="rejected",
-    finds="not-met",
+    finds="parted",
     site="pairs",
     long=True,
 )

@@ -19,12 +19,12 @@ _READY = "suites/readiness/test_readiness.py::test_site_is_ready"
     "`last_man_standing` without `wait_for_all`, or a script that types `pvecm expected 1` when nodes are missing",
     caught_by="suites/quorum/test_partition.py::test_minority_stops_before_majority_starts[other-1]",
     verdict="rejected",
-    finds="not-met",
+    finds="minority-quorate",
     also=[
         Catch(
             "suites/quorum/test_pair_cut.py::test_long_cut_between_two_nodes",
             "rejected",
-            finds="not-met",
+            finds="no-single-winner",
             long=True,
         )
     ],
@@ -62,7 +62,7 @@ def starts_without_quorum(site: Site) -> None:
     "pmxcfs was started with -l (local mode) and forgotten",
     caught_by="suites/quorum/test_partition.py::test_minority_stops_before_majority_starts[other-1]",
     verdict="rejected",
-    finds="not-met",
+    finds="writable-without-quorum",
     naming=("/etc/pve",),
 )
 def writable_without_quorum(site: Site) -> None:
@@ -119,7 +119,7 @@ def rejoin_flaps(site: Site) -> None:
     "a cluster made before pve-cluster 9.1 has grown, and its token_coefficient is still 650",
     caught_by="suites/quorum/test_partition.py::test_minority_stops_before_majority_starts[other-1]",
     verdict="not proven",
-    finds="refused",
+    finds="membership-too-slow",
     naming=("totem.token_coefficient",),
 )
 def token_of_a_large_cluster(site: Site) -> None:
@@ -157,7 +157,7 @@ def qnetd_decides_late(site: Site) -> None:
     "the quorum device votes for whoever asks: two of them run with one name",
     caught_by="suites/stretched/test_intersite_cut.py::test_intersite_cut",
     verdict="rejected",
-    finds="not-met",
+    finds="no-single-winner",
     naming=("pve1", "pve2", "pve3", "pve4"),
     site="two rooms",
     long=True,

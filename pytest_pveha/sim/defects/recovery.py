@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     "the manager's loop hangs before fencing, or somebody disarmed it and forgot",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="rejected",
-    finds="not-met",
+    finds="not-fenced",
 )
 def never_fences(site: Site) -> None:
     site.replace("may_be_fenced", lambda fenced, node: False)
@@ -30,7 +30,7 @@ def never_fences(site: Site) -> None:
     "its disk, an ISO image or a passed-through device exists on that node only",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[crm-master]",
     verdict="rejected",
-    finds="not-met",
+    finds="guests-not-started",
     naming=("local-lvm",),
     site="patient guests",
     long=True,
@@ -140,7 +140,7 @@ def switch_remembers_the_dead_node(site: Site) -> None:
     "the manager drops a rule that it cannot keep, and says so in its journal alone",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="rejected",
-    finds="not-met",
+    finds="rules-not-obeyed",
     naming=("pve2", "pve3"),
     site="second best node",
     long=True,

@@ -244,7 +244,7 @@ def replica_older_than_told(site: Site) -> None:
     "a script that removes snapshots and datasets it does not know",
     caught_by="suites/storage/test_replication_failover.py::test_failover_to_a_replica[other-1]",
     verdict="not proven",
-    finds="refused",
+    finds="no-replica-there",
     site="replicas",
 )
 def replicas_tidied_away(site: Site) -> None:
@@ -274,7 +274,7 @@ def disk_not_replicated(site: Site) -> None:
     "somebody's script writes replication.cfg from a template",
     caught_by="suites/storage/test_replication_failover.py::test_failover_to_a_replica[other-1]",
     verdict="rejected",
-    finds="not-met",
+    finds="replication-not-reversed",
     site="replicas",
     long=True,
 )

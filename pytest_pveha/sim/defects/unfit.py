@@ -186,7 +186,7 @@ def bridge_not_everywhere(site: Site) -> None:
     "the VLAN was added to the ports of the nodes that its guest had been seen on",
     caught_by="suites/guests/test_each_guest.py::test_migrated_there_and_back[vm:101]",
     verdict="rejected",
-    finds="not-met",
+    finds="guest-not-responding",
     naming=("vm:101", "pve3"),
     site="guest with a home",
     long=True,

@@ -16,12 +16,12 @@ if TYPE_CHECKING:
     "the board's no-reboot strap is set, an agent of the vendor feeds it, or the driver knows another chip",
     caught_by="suites/nodes/test_watchdog.py::test_killed_daemon_resets_its_node[other-1-pve-ha-lrm]",
     verdict="rejected",
-    finds="not-met",
+    finds="node-stays-up",
     also=[
         Catch(
             "suites/quorum/test_partition.py::test_minority_stops_before_majority_starts[other-1]",
             "rejected",
-            finds="not-met",
+            finds="minority-not-reset",
             long=True,
         ),
     ],
@@ -75,7 +75,7 @@ def watchdog_device_taken(site: Site) -> None:
     "somebody gave its unit Restart=always and let it remove the mark of its earlier clients",
     caught_by="suites/nodes/test_watchdog.py::test_killed_daemon_resets_its_node[other-1-watchdog-mux]",
     verdict="rejected",
-    finds="not-met",
+    finds="node-stays-up",
 )
 def mux_restarts_itself(site: Site) -> None:
     def restart(node: Node) -> None:
@@ -94,7 +94,7 @@ def mux_restarts_itself(site: Site) -> None:
     "the crash kernel of kdump hangs, or the panic came in a place from which the firmware is not reached",
     caught_by="suites/nodes/test_kernel_crash.py::test_kernel_crash_of_one_node[other-1]",
     verdict="rejected",
-    finds="not-met",
+    finds="no-restart-after-panic",
     naming=("kernel.panic",),
     site="panic restarts",
     long=True,
