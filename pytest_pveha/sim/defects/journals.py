@@ -179,7 +179,7 @@ def other_link_flaps(site: Site) -> None:
     "journald forwards to a log server on that node, and blocks",
     caught_by=_POWER_LOSS,
     verdict="inconclusive",
-    finds="not-met",
+    finds="log-has-gap",
     long=True,
 )
 def journals_have_a_gap(site: Site) -> None:
@@ -194,7 +194,7 @@ def journals_have_a_gap(site: Site) -> None:
     "the burst of lines fills /var",
     caught_by=_POWER_LOSS,
     verdict="inconclusive",
-    finds="not-met",
+    finds="not-fenced",
     long=True,
 )
 def journal_ends_before_the_fence(site: Site) -> None:

@@ -154,7 +154,7 @@ def rules_not_obeyed(site: Site) -> None:
     "the scheduler cannot read the nodes' load and takes what comes first",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="rejected",
-    finds="not-met",
+    finds="node-overfull",
     site="full nodes",
     long=True,
 )
@@ -226,13 +226,13 @@ def max_workers_one(site: Site) -> None:
     "a stale pid file, or a process table entry of the dead guest, is taken for the guest",
     caught_by="suites/guests/test_each_guest.py::test_killed[vm:101]",
     verdict="rejected",
-    finds="not-met",
+    finds="guest-not-restarted",
     naming=("vm:101", "pve1"),
     also=[
         Catch(
             "suites/combined/test_during_recovery.py::test_a_guest_dies_meanwhile[other-1]",
             "rejected",
-            finds="not-met",
+            finds="guest-not-restarted",
         ),
     ],
 )
@@ -245,7 +245,7 @@ def guest_not_restarted_after_kill(site: Site) -> None:
     "an ISO image from a storage that the other nodes lack is still in its drive, or a device is passed through",
     caught_by="suites/guests/test_each_guest.py::test_migrated_there_and_back[vm:101]",
     verdict="rejected",
-    finds="not-met",
+    finds="guest-not-on-node",
     naming=("vm:101", "pve2", "pve1"),
 )
 def guest_migration_fails(site: Site) -> None:
