@@ -178,8 +178,6 @@ def _readiness(inventory: InventoryFile, observer: Observer, problems: dict[str,
             warns = bool(gate.warnings) and not gate.shut and not gate.narrow
             yield PreflightAnswer(answer.verdict, title, _same(problems[answer.saw]), blocks=not warns, warns=warns)
             continue
-        if answer.verdict != "yes":
-            problems[answer.saw] = title
         if gate == Gate():
             yield PreflightAnswer(answer.verdict, title, answer.saw)
         for finding in (*gate.shut, *gate.warnings, *gate.narrow):
@@ -188,6 +186,8 @@ def _readiness(inventory: InventoryFile, observer: Observer, problems: dict[str,
                 replace(finding, details=_same(problems[finding.details])) if finding.details in problems else finding
             )
             yield PreflightAnswer.of(title, told, only=only)
+        if answer.verdict != "yes":
+            problems[answer.saw] = title
 
 
 def _same(title: str) -> str:

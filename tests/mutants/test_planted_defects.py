@@ -33,9 +33,9 @@ CATCHES = {
 }
 """What suites must catch; tests of this project, which catch the others, plant them themselves."""
 REFUSED = {
-    name: catch for name, (_, catch) in CATCHES.items() if catch.finds in CAUSES and "/readiness/" not in catch.test
+    name: catch for name, (_, catch) in CATCHES.items() if catch.finds in CAUSES and "test_power_loss" in catch.test
 }
-"""What the interlock refuses to add to: played together, for nothing is broken."""
+"""Defects for which the interlock refuses a power cut. They are played together, because nothing is broken."""
 REFUSED_RUN = "all that the interlock refuses"
 """The name of that run in the corpus."""
 TOGETHER = (
