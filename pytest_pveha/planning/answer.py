@@ -32,7 +32,8 @@ class PreflightAnswer:
         """Return the answer that tells this finding and its remedy."""
         cause = cause_of(finding)
         unknown = finding.verdict == "inconclusive" or cause is Cause.UNKNOWN
-        saw = f"{finding.text}. {finding.remedy}" if finding.remedy else finding.text
+        text = finding.details if finding.details and what in finding.headline else finding.text  # not the title twice
+        saw = f"{text}. {finding.remedy}" if finding.remedy else text
         verdict: Verdict = "cant_tell" if unknown else "no"
         return cls(verdict, what, saw, blocks and finding.counts, only, not finding.counts, cause is Cause.PASSING)
 

@@ -74,10 +74,7 @@ def ssh_exchanged(described: Described, place: Path) -> None:
 
 def one_bmc_by_two_names(described: Described, place: Path) -> None:
     nodes = described["nodes"]
-    for node in nodes.values():
-        node["bmc"] = {**nodes["pve1"]["bmc"]}
-    nodes["pve2"]["bmc"]["address"] = "localhost"
-    del nodes["pve3"]["bmc"]
+    nodes["pve2"]["bmc"] = {**nodes["pve1"]["bmc"], "address": "localhost"}
 
 
 def other_certificate(described: Described, place: Path) -> None:
@@ -119,7 +116,7 @@ def unlisted_guest(described: Described, place: Path) -> None:
         (expired, 6, "it expired"),
         (other_nodes, 6, "node_digest"),
         (no_consent, 6, "consent"),
-        (unlisted_guest, 6, "would go down, and neither `guests:` names it nor does `consent.bystanders`"),
+        (unlisted_guest, 6, "vm:102 on pve1 would go down"),
     ],
     ids=lambda value: getattr(value, "__name__", None),
 )

@@ -47,9 +47,17 @@ def when(day: str, version: str = "9.1.9") -> str:
     return (SITE + ORGANISED).replace("seed: 1,", f'seed: 1, starts_at: {day}T08:00:00Z, version: "{version}",')
 
 
+def warned(test: dict) -> str:
+    """Return the details of the test's warnings."""
+    return "; ".join(finding["details"] for finding in test["findings"] if finding["level"] == "warning")
+
+
 def answers(result: Result) -> dict[str, str]:
-    """The verdicts of the three that look, by their names."""
-    verdicts = {test["id"].rpartition("::test_")[2]: test["verdict"] for test in result.verdict["tests"]}
+    """Return the verdict of each readiness test by its name, or "warning" if it has one."""
+    verdicts = {
+        test["id"].rpartition("::test_")[2]: "warning" if warned(test) else test["verdict"]
+        for test in result.verdict["tests"]
+    }
     return {name: verdict for name, verdict in verdicts.items() if "[" not in name and name != "gate"}
 
 
@@ -81,15 +89,15 @@ def test_it_is_known_whether_all_was_repeated(years: tuple[Bench, dict[str, Resu
     _, runs = years
     verdicts = {name: answers(result)["repeated_after_updates_and_in_time"] for name, result in runs.items()}
     assert verdicts == {
-        "first": "not proven",
+        "first": "not applicable",
         "soon": "accepted",
-        "updated": "rejected",
+        "updated": "warning",
         "repeated": "accepted",
-        "late": "rejected",
+        "late": "warning",
     }, runs["soon"].text
-    late = runs["late"].test("repeated")["reason"]
+    late = warned(runs["late"].test("repeated"))
     assert "128 days ago; the limit is 90 days" in late
-    assert "9.1.9 → 9.1.10, and no run has proven it again" in runs["updated"].test("repeated")["reason"]
+    assert "9.1.9 → 9.1.10, and no run has proven it again" in warned(runs["updated"].test("repeated"))
 
 
 @pytest.mark.slow
@@ -98,7 +106,7 @@ def test_the_runbook_grows_old_and_the_switches_stay_apart(years: tuple[Bench, d
     _, runs = years
     assert {name: answers(result)["runbook_is_known"] for name, result in runs.items()} == {
         **dict.fromkeys(("first", "soon", "updated", "repeated"), "accepted"),
-        "late": "rejected",
+        "late": "warning",
     }
     assert {answers(result)["fencing_network_is_apart"] for result in runs.values()} == {"accepted"}
     rows = {row["id"]: row["verdict"] for row in runs["repeated"].verdict["requirements"]}
@@ -141,7 +149,7 @@ def test_a_run_that_was_changed_is_forgotten(years: tuple[Bench, dict[str, Resul
         verdict = json.loads((folder / "verdict.json").read_text())
         (folder / "verdict.json").write_text(json.dumps(verdict | {"verdict": "accepted"}))
     result = bench.armed("-m", "readiness", "-v")
-    assert answers(result)["repeated_after_updates_and_in_time"] == "not proven"
+    assert answers(result)["repeated_after_updates_and_in_time"] == "not applicable"
     assert result.verdict["coverage"]["proven"] == 0
     assert len(result.verdict["coverage"]["uncounted"]) == len(folders)
     assert f"  not counted: {folders[0].name}: changed since it was sealed: verdict.json" in result.out

@@ -59,7 +59,7 @@ def test_a_check_in_a_file_of_its_own_is_asked_everywhere(extended: Bench) -> No
 
     extended.suite(CALM.format("power"))
     planned = extended.pytest("--inventory", "sim.yml", "--pveha-plan")
-    assert "The door of the server room is shut: it is open" in planned.text
+    assert "“The door of the server room is shut” failed: it is open" in planned.text
     suites = ("suites", str(ROOT / "suites" / "readiness" / "test_readiness.py"))
     ran = extended.pytest("--inventory", "sim.yml", "-k", "power or door or light", *suites)
     assert "The door of the server room is shut" in ran.test("test_power")["reason"]
