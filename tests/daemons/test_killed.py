@@ -111,7 +111,7 @@ def test_a_killed_run_leaves_nothing(begun: str, daemons: set[str]) -> None:
     """After kill -9 its daemons end by themselves; the next run clears namespaces, rules, files and disks away."""
     before = around()
     here = Path(__file__).parent
-    script = HEAD.format(paths=[str(here), str(here.parents[1])]) + begun + TAIL
+    script = HEAD.format(paths=[str(here), str(here.parent), str(here.parents[1])]) + begun + TAIL
     clock = LiveClock()
     with subprocess.Popen(
         [sys.executable, "-c", script], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
@@ -178,7 +178,7 @@ def test_what_needs_no_laboratory_dies_with_its_run(begun: str, daemon: str, tmp
     """After kill -9 of who started it no process of it is left, and nothing is mounted or listed of this host's own."""
     before = around()
     here = Path(__file__).parent
-    script = ALONE.format(paths=[str(here), str(here.parents[1])], folder=str(tmp_path)) + begun
+    script = ALONE.format(paths=[str(here), str(here.parent), str(here.parents[1])], folder=str(tmp_path)) + begun
     script += 'print("up", flush=True)\nsys.stdin.read()\n'
     words = [sys.executable, "-c", script]
     with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as owner:
