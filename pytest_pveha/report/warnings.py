@@ -17,6 +17,7 @@ class Warned:
     texts: tuple[str, ...]
     """The latest text about each subject, with guests' names."""
     remedy: str
+    """That of the first text."""
     tests: tuple[str, ...]
     """The ids of the tests that have it."""
 
@@ -34,12 +35,14 @@ def warnings(verdict: Mapping[str, Any], names: Mapping[str, str]) -> list[Warne
     for test, finding in sorted(found, key=lambda pair: pair[1]["verdict"] != "rejected"):
         if finding["level"] == "warning":
             by_code.setdefault(finding["code"], []).append((test, finding))
-    return [
-        Warned(
-            code,
-            tuple({(one["subject"], one["verdict"]): words.named(words.told(one), names) for _, one in same}.values()),
-            words.capital(same[0][1]["remedy"]),
-            tuple(dict.fromkeys(test for test, _ in same)),
-        )
-        for code, same in by_code.items()
-    ]
+    return [_warned(code, same, names) for code, same in by_code.items()]
+
+
+def _warned(code: str, same: list[tuple[str, Mapping[str, Any]]], names: Mapping[str, str]) -> Warned:
+    latest = list({(one["subject"] or one["headline"], one["verdict"]): one for _, one in same}.values())
+    return Warned(
+        code,
+        tuple(words.named(words.told(one), names) for one in latest),
+        words.capital(latest[0]["remedy"]),
+        tuple(dict.fromkeys(test for test, _ in same)),
+    )
