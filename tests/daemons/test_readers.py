@@ -7,21 +7,17 @@ import json
 import re
 import struct
 import subprocess
-import sys
 from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
+import report_samples
 from packages import PACKAGES, lacks
 
 from pytest_pveha.evidence.seal import seal
 from pytest_pveha.evidence.sshsig import throwaway_key
 from pytest_pveha.report.html import render
-
-sys.path.insert(0, str(Path(__file__).parents[1] / "unit"))
-
-import report_samples
 
 pytestmark = pytest.mark.daemons
 
