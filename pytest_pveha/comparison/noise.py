@@ -33,7 +33,8 @@ LEAST: Final = 0.15
 EVENTS: Final = 2
 """The least number of events of a run that must show a change, unless it is drastic."""
 DRASTIC: Final = 2.0
-"""One event shows a change if it takes so many times the earlier median, and ``ROUNDS`` longer than any before."""
+"""One event shows a change of a phase in ``SITE`` if it takes so many times the earlier median, and ``ROUNDS`` longer
+than any before. Other times depend on which guests the event happened to hit."""
 
 SITE: Final = (GUEST_START, NODE_BOOT, MIGRATION, RESTORE, CEPH_RECOVERY, LINK_LATENCY)
 """The phases that depend on the site, and not on Proxmox's timers."""
@@ -138,7 +139,7 @@ def _one(of: str, earlier: Sequence[Sample], now: Sequence[Sample]) -> Compared:
     better = sum(2 * row.count(-1) > len(row) for row in votes.values())
     state: State = "same"
     if worse:
-        drastic = any(_is_drastic(sample, known[_key(sample)]) for sample in alike)
+        drastic = of in SITE and any(_is_drastic(sample, known[_key(sample)]) for sample in alike)
         state = "worse" if worse >= EVENTS or drastic else "watch"
     elif better >= EVENTS:
         state = "better"

@@ -138,3 +138,9 @@ def test_more_earlier_runs_never_make_a_run_worse_by_their_range(before: list[fl
 def test_one_drastic_event_is_a_regression(seconds: float, state: str) -> None:
     """The preset quick starts a guest only once."""
     assert one(EARLIER, [sample(seconds)]).state == state
+
+
+def test_one_downtime_is_no_regression() -> None:
+    """Whether a guest is down at all may depend on which side of a cut wins."""
+    (row,) = compare([sample(0.0, of="downtime")], [sample(200.0, of="downtime")])
+    assert row.state == "watch"
