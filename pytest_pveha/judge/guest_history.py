@@ -155,8 +155,9 @@ def _of_others(test: TestFacts, sid: str) -> list[Task]:
 
 
 def _spans(test: TestFacts, sid: str, some: Sequence[Task]) -> list[Span]:
-    """Return when the tasks worked on the guest. One that ended its process lasts until the next process begins.
+    """Return the periods in which the tasks affected the guest.
 
+    If a task stopped the guest, its period lasts until the guest starts again.
     A task for several guests, such as a backup job, names none. It works on the guests of its own node.
     """
     spans = []

@@ -17,12 +17,12 @@ nothing."""
 
 
 def of_audit(audit: AuditLine) -> list[Finding]:
-    """Return what an audit found. Any answer but yes has a finding."""
+    """Return an audit's findings: none if it passed, otherwise at least one."""
     return of_check(GateCheck(audit.audit, answer=audit.answer, saw=audit.saw, findings=audit.findings))
 
 
 def of_check(row: GateCheck) -> list[Finding]:
-    """Return what a readiness check found. Any answer but yes has a finding."""
+    """Return a readiness check's findings: none if it passed, otherwise at least one."""
     if row.answer == "yes":
         return []
     return _at_worst(row.findings, row.answer == "no") or [old_lines.of_check(row)]

@@ -251,7 +251,7 @@ def fencing_mails(document: Document, played: Iterable[SuiteTest]) -> Iterator[s
 
 
 def first_loss_notice(inventory: InventoryFile, history: History, tests: Sequence[SuiteTest]) -> str | None:
-    """Return a line if the run will ask after its first loss of a node, and tests come after that.
+    """Return a warning if the run will ask whether to go on after the first node loss, and more tests follow.
 
     Args:
         tests: those that will run, in their order.

@@ -88,7 +88,7 @@ def corosync_redundancy(observer: Observer) -> Answer:
     level="warning",
 )
 def corosync_dedicated(observer: Observer) -> Answer:
-    """Only the link that corosync prefers counts. Proxmox allows a shared one as a fallback."""
+    """Check only the link with the highest priority, because a fallback link may share its NIC."""
     site, deadline = observer.site, observer.site.clock.deadline
     rings, preferred = _rings(observer), site.cluster.preferred_link()
     over, own = migration.network(site.cluster), site.cluster.addresses()

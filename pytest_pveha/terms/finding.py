@@ -143,7 +143,7 @@ class Code:
         return self.shown_as({}, subject, details, fields)
 
     def shown_as(self, shown: Mapping[str, str], subject: str, details: str, fields: Mapping[str, Any]) -> Finding:
-        """Make a finding whose headline writes these fields in their own way."""
+        """Make a finding. ``shown`` has the text to print for some fields, such as "5 min" for 300."""
         values = {**fields, "subject": subject, **shown}
         headline, remedy = (_Words().vformat(text, (), values) for text in (self.headline, self.remedy))
         verdict = self.verdict or _VERDICTS[self.level]

@@ -22,7 +22,7 @@ TOGETHER = {
     "bonds": ["bond-plugged-into-one-switch", "corosync-over-round-robin"],
     "ceph": ["corosync-beside-ceph", "no-standby-mds"],
 }
-"""Defects that don't hide each other, by the site that plays them."""
+"""Site → the defects that we plant on it together. None of them masks another."""
 
 
 def findings(observer: Observer, name: str) -> tuple[Finding, ...]:

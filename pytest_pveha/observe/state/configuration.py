@@ -236,9 +236,10 @@ class ConfigurationChanges:
 def compare(
     observer: Observer, found: Configured, since: float, now: Configured, hit: Collection[str] = ()
 ) -> ConfigurationChanges:
-    """Compare what is configured with how it was found at that time (epoch s of our clock).
+    """Compare the present configuration with an earlier one.
 
     Args:
+        since: when the earlier one was read, in seconds since 1970 on the test machine.
         hit: the nodes that our faults took down meanwhile.
     """
     differing = changes(found, now)

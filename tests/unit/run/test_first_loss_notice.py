@@ -1,4 +1,4 @@
-"""A plan says beforehand that a site's first run will ask after its first loss of a node."""
+"""The plan warns that a site's first run asks whether to go on after the first node loss."""
 
 from __future__ import annotations
 
