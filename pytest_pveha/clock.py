@@ -16,6 +16,7 @@ from datetime import UTC, datetime
 from typing import Protocol
 
 from pytest_pveha.errors import Interrupted, TimedOut
+from pytest_pveha.passes import forget
 
 SECOND = 1_000_000_000
 READ = 10.0
@@ -179,6 +180,7 @@ class LiveClock:
         self.sleep_until(time.monotonic_ns() + round(seconds * SECOND))
 
     def sleep_until(self, mono: int) -> None:
+        forget()
         thread = threading.current_thread()
         interruptible = thread is self._main
         while True:

@@ -18,13 +18,14 @@ from pytest_pveha.inventory import InventoryFile, consent_refusal
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.identity import BMC, own_bmc
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.passes import one_pass
 from pytest_pveha.planning.answer import PreflightAnswer, answer_to
 from pytest_pveha.planning.documents import ask_papers
 from pytest_pveha.planning.losses import ask_losses
 from pytest_pveha.planning.other_runs import ask_others
 from pytest_pveha.planning.predictions import PREDICTIONS
 from pytest_pveha.planning.rights import ask_rights
-from pytest_pveha.readiness.checks import CHECKS, run_checks
+from pytest_pveha.readiness.checks import CHECKS, blocking_checks
 from pytest_pveha.readiness.organisation import date_of
 from pytest_pveha.readiness.silent import each_node_asked
 from pytest_pveha.record.healer import waited_for
@@ -62,7 +63,8 @@ def ask_site(inventory: InventoryFile) -> Generator[PreflightAnswer, None, None]
             else:
                 title = f"The {len(CHECKS)} readiness checks"
                 yield PreflightAnswer("cant_tell", title, "not run, because no API endpoint answered")
-        yield from ask_backups(observer)
+        with one_pass(site.clock):
+            yield from ask_backups(observer)
         yield from ask_papers(inventory, date_of(site.clock), partial(declared_key, inventory))
 
 
@@ -172,7 +174,7 @@ def _names(inventory: InventoryFile, view: Membership) -> Iterator[PreflightAnsw
 
 def _readiness(inventory: InventoryFile, observer: Observer, problems: dict[str, str]) -> Iterator[PreflightAnswer]:
     """Yield the gate's answers: one for each finding, and one for each check that has none."""
-    for result in run_checks(observer):
+    for result in blocking_checks(observer):
         title, answer, gate = result.check.title, result.answer, Gate.of([result], inventory)
         if answer.verdict != "yes" and answer.saw in problems:
             warns = bool(gate.warnings) and not gate.shut and not gate.narrow

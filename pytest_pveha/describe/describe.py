@@ -20,6 +20,7 @@ from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import load
+from pytest_pveha.passes import one_pass
 
 BLOCKS: tuple[Callable[[Source, Draft], None], ...] = (
     quorum_device,
@@ -58,8 +59,8 @@ def describe(access: Access, trusted: Callable[[Draft], None], say: Callable[[st
         draft.put("objectives", "tiers", GOLD, value={"rto": "6 min"}, guess="what you promise")
         site = connect(load(access.base / "(the description)", json.dumps(as_inventory(draft.data)).encode()), clock)
         try:
-            source = Source(access, api, clock, _open(site, draft))
-            return read_blocks(source, draft, say)
+            with one_pass(clock):
+                return read_blocks(Source(access, api, clock, _open(site, draft)), draft, say)
         finally:
             site.close()
     finally:

@@ -17,6 +17,7 @@ from pytest_pveha.handles.json_reply import JsonObject, an_object
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.replication import Job, Replication
 from pytest_pveha.handles.storages import Defined, Storages
+from pytest_pveha.passes import in_parallel
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.wire.pve_api import PveApi
 
@@ -90,13 +91,14 @@ class Source:
     @cached_property
     def hardware(self) -> Mapping[str, Hardware]:
         """The disks and network cards of every guest whose configuration can be read."""
-        found = {}
-        for sid, row in self.guests.items():
+
+        def read(sid: str) -> Hardware | None:
             try:
-                found[sid] = self.cluster.hardware(sid, row.node, self.deadline())
+                return self.cluster.hardware(sid, self.guests[sid].node, self.deadline())
             except SiteError:
-                continue
-        return found
+                return None
+
+        return {sid: found for sid, found in in_parallel(self.guests, read).items() if found is not None}
 
     def tested(self) -> list[str]:
         """Return the guests that HA keeps running."""

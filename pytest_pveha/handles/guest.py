@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import KW_ONLY, dataclass, field
 from types import MappingProxyType
+from typing import TypeVar
 
 from pytest_pveha.errors import Unnamed
 from pytest_pveha.handles.application import Host, Page
 from pytest_pveha.handles.node import Node
+from pytest_pveha.passes import in_parallel
+
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,6 +129,10 @@ class Nodes:
     def __sub__(self, others: Iterable[Node]) -> Nodes:
         gone = {node.name for node in others}
         return Nodes(node for node in self if node.name not in gone)
+
+    def each(self, ask: Callable[[Node], T]) -> dict[str, T]:
+        """Return each node's answer by its name. In a pass all are asked at the same time; see ``in_parallel``."""
+        return in_parallel(self._members, lambda name: ask(self._members[name]), at_once=len(self))
 
     def only(self, *members: Node) -> Nodes:
         """Return only those of these nodes."""

@@ -13,6 +13,7 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import CantTell, NoProxmox, NotMet, NotThere, SiteError
 from pytest_pveha.observe.answer import Answer, Verdict, cant_tell, not_there, yes
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.passes import no_pass
 from pytest_pveha.terms.expectations import NOT_MET, not_met, not_seen
 from pytest_pveha.terms.finding import Code, carrying, define
 
@@ -145,7 +146,7 @@ def wait_until(
     """
     begin = observer.site.clock.now().mono
     seldom = every if condition.closely else seldom
-    with observer.waiting():
+    with no_pass(), observer.waiting():
         return _wait_until(condition, within, observer, lambda waited: max(every, min(seldom, waited / share)), begin)
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from typing import Any
 
@@ -18,6 +18,7 @@ from pytest_pveha.observe.ceph_memory import CephMemory
 from pytest_pveha.observe.guest_answers import GuestAnswers
 from pytest_pveha.observe.incident import Incident
 from pytest_pveha.observe.questions import Contact, Questions
+from pytest_pveha.passes import no_pass
 from pytest_pveha.record.journal import Write
 from pytest_pveha.record.kinds import Seen
 from pytest_pveha.terms.changes import Cause, Change
@@ -164,7 +165,14 @@ class Observer:
             self._listeners.remove(listener)
 
     def look(self) -> View:
-        """Ask one endpoint for the membership and for the HA manager's status: two reads."""
+        """Ask one endpoint for the membership and for the HA manager's status: two reads.
+
+        Listeners measure and guard, so neither their view nor their own questions come from a pass.
+        """
+        with no_pass() if self._listeners else nullcontext():
+            return self._look()
+
+    def _look(self) -> View:
         membership: Membership | None = None
         manager: Manager | None = None
         trouble, proxmox = "", True

@@ -38,8 +38,13 @@ HOMES = REGISTERED["homes"]["homes"]
 
 
 def run_checks(observer: Observer) -> list[CheckResult]:
-    """Run every blocking check that applies to the site. Waits only once for nodes that don't answer."""
+    """Run every blocking check that applies to the site, in a new pass. Waits only once for silent nodes."""
+    with each_node_asked(observer):
+        return blocking_checks(observer)
+
+
+def blocking_checks(observer: Observer) -> list[CheckResult]:
+    """Run those checks in the caller's own ``each_node_asked``."""
     parts = [part for part, there in PARTS.items() if there(observer.site)]
     checks = [check for part in parts for check in checks_about(part) if check.blocks]
-    with each_node_asked(observer):
-        return [CheckResult(check, ask(check.ask, observer)) for check in checks]
+    return [CheckResult(check, ask(check.ask, observer)) for check in checks]

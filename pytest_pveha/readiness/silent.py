@@ -4,32 +4,29 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
-from functools import partial
 
 from pytest_pveha.errors import AuthRefused, SiteError, Unreachable
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.passes import one_pass
 
 
 @contextmanager
 def each_node_asked(observer: Observer) -> Iterator[Mapping[str, str | SiteError]]:
-    """Ask all nodes for their boot id at once; yield each answer, or the error.
+    """Open a new pass, and ask all nodes for their boot id at once; yield each answer, or the error.
 
     While open, questions over SSH to nodes that didn't answer, or refused us, fail at once with the same error. An sshd
     that sees repeated logins with a wrong key blocks us for minutes (PerSourcePenalties).
     """
-    answers: dict[str, str | SiteError] = {}
 
-    def ask(node: Node) -> None:
+    def ask(node: Node) -> str | SiteError:
         try:
-            answers[node.name] = node.boot_id()
+            return node.boot_id()
         except SiteError as error:
-            answers[node.name] = error
+            return error
 
-    tasks = [observer.site.clock.spawn(f"ask-{node.name}", partial(ask, node)) for node in observer.site.nodes]
-    for task in tasks:
-        task.join()
-    with ExitStack() as stack:
+    with one_pass(observer.site.clock), ExitStack() as stack:
+        answers = observer.site.nodes.each(ask)
         for node in observer.site.nodes:
             answer = answers[node.name]
             if isinstance(answer, Unreachable | AuthRefused):

@@ -20,6 +20,7 @@ from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.ha import PASSING, nobody_moves
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.passes import one_pass
 from pytest_pveha.record.kinds import Note
 from pytest_pveha.run.gate import Gate, site_terms
 from pytest_pveha.run.permission import Permission
@@ -66,7 +67,8 @@ class Guard:
         quiet = Condition("no backup or migration is under way", _nobody_works)
         with contextlib.suppress(NotMet, CantTell):  # the interlock says why
             wait_until(quiet, PASSES if standing else ENDS, self._observer, every=5.0)
-        survey = interlock(self._survey, reach, standing)
+        with one_pass(self._observer.site.clock):  # a new one: nothing that was read before counts
+            survey = interlock(self._survey, reach, standing)
         if (text := losses(survey, reach)) is not None:
             Note(f"expected losses: {text}").write_to(self._observer.write)
             self._observer.tell("", f"expected losses: {text}")

@@ -7,6 +7,7 @@ import os
 import secrets
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -43,6 +44,7 @@ from pytest_pveha.observe.state.snapshot import (
     take_with_retries,
     with_settings,
 )
+from pytest_pveha.passes import Pass, once_per_pass
 from pytest_pveha.readiness.again import NOT_AS_READY
 from pytest_pveha.readiness.check import CheckResult
 from pytest_pveha.readiness.checks import run_checks
@@ -118,6 +120,8 @@ class Run:
         self._addresses: Addresses | None = None
         self._as_before: Baseline | None = None
         self._scenario: Scenario | None = None
+        self._shared: Pass | None = None
+        """The pass of readiness tests that follow each other; None in a test that may break something."""
         self.events: dict[str, Happening] = {}
         """The events of this run by id."""
         self.cast = Cast()
@@ -284,6 +288,7 @@ class Run:
     def declare(self, declared: Declared | None) -> None:
         """Allow only the faults that the current test's marker names. None allows no fault."""
         self._permission.declare(declared)
+        self._shared = None if declared is not None else self._shared or Pass(self.clock)
 
     def refuse_destructive(self, takes: float = 0.0) -> None:
         """Check that a destructive test may begin, after waiting for backup jobs.
@@ -362,7 +367,7 @@ class Run:
         self._scenario = Scenario(
             self.observer,
             found=self._found_by_test,
-            before=take_with_retries(self.observer),
+            before=self._look_before_test(),
             objectives=objectives,
             register=self.register,
             dead_men=self._dead_men,
@@ -371,8 +376,15 @@ class Run:
             as_before=self._as_before,
             addresses=self._addresses,
             keep_going=keep_going,
+            shared=self._shared,
         )
         return self._scenario
+
+    def _look_before_test(self) -> Snapshot:
+        if self._shared is not None:
+            with contextlib.suppress(SiteError), self._shared.open():
+                return once_per_pass(take, partial(take, self.observer))
+        return take_with_retries(self.observer)
 
     def finish(self) -> None:
         """Finish the scenario of the present test, if it has one; see ``Scenario.finish``."""

@@ -39,6 +39,7 @@ from pytest_pveha.observe.watchers.canary_writes import CanaryWrites
 from pytest_pveha.observe.watchers.ceph_witness import CephWitness
 from pytest_pveha.observe.watchers.guest_ends import note_guest_ends
 from pytest_pveha.observe.watchers.witness import Witness
+from pytest_pveha.passes import Pass
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.record.kinds import AuditLine, ExpectLine, Note, Played
 from pytest_pveha.scenario.as_before import Baseline
@@ -73,6 +74,7 @@ class Scenario:
         as_before: Baseline | None = None,
         addresses: Addresses | None = None,
         keep_going: bool = False,
+        shared: Pass | None = None,
     ) -> None:
         """Begin to watch.
 
@@ -83,7 +85,9 @@ class Scenario:
             as_before: what must hold again after the test, if it broke something.
             addresses: those of the guests before the run's first fault.
             keep_going: go on after an expectation that is not met, or can't be told.
+            shared: the pass of the readiness tests before this one. The test's first check goes on with it.
         """
+        self._shared = shared
         self.seed = seed
         self.before = before
         self._observer = observer
@@ -300,7 +304,9 @@ class Scenario:
 
         If the site gives it nothing to look at, it is listed as not proven and decides nothing.
         """
-        answer = ask(check.ask, self._observer)
+        looking, self._shared = self._shared or Pass(self._clock), None
+        with looking.open():
+            answer = ask(check.ask, self._observer)
         if answer.verdict == "not_there":
             ExpectLine.not_there(check.title, answer.saw).write_to(self._observer.write)
             return

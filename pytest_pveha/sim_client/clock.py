@@ -20,6 +20,7 @@ from typing import Any
 
 from pytest_pveha.clock import SECOND, Deadline, Decided, Instant, Task
 from pytest_pveha.errors import Interrupted, SiteBusy, TimedOut, Unreachable
+from pytest_pveha.passes import forget
 
 MAIN_RANK = 9
 """The main thread runs after all others of the same moment, so that it sees what they saw."""
@@ -203,6 +204,11 @@ class SiteClock:
         self.sleep_until(self._me().now + round(seconds * SECOND))
 
     def sleep_until(self, mono: int) -> None:
+        forget()
+        self.await_answer(mono)
+
+    def await_answer(self, mono: int) -> None:
+        """Let the time pass that an answer needs. Unlike a sleep, this keeps the thread's pass."""
         me = self._me()
         main = me is self._main
         if main:
@@ -256,11 +262,11 @@ class SiteClock:
             if how.mono > me.now:
                 if how.mono >= until:
                     break
-                self.sleep_until(how.mono)
+                self.await_answer(how.mono)
             decided[descriptor] = how
         me.coming = {descriptor: how for descriptor, how in coming.items() if descriptor not in decided}
         if len(decided) < len(pending):
-            self.sleep_until(until)
+            self.await_answer(until)
         return decided
 
     def spawn(self, name: str, body: Callable[[], None]) -> Task:

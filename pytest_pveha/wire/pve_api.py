@@ -22,6 +22,7 @@ import tenacity
 
 from pytest_pveha.clock import READ, Clock, Deadline, Instant
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, TimedOut, Unreachable, UsageError, printable
+from pytest_pveha.passes import forget, once_per_pass
 from pytest_pveha.wire import ceph_json, redaction
 from pytest_pveha.wire.https import Adapter, KeptConnection, bracketed, hung_up, looks_like_page, protocol_error, root
 from pytest_pveha.wire.tcp import BACKSTOP, Address, reason
@@ -135,7 +136,7 @@ class PveApi:
         )
 
     def get(self, path: str, /, *, deadline: Deadline | None = None, at: str | None = None, **params: Any) -> Reply:
-        """Return the answer to a GET. Asks the next endpoint if one is gone.
+        """Return the answer to a GET. Asks the next endpoint if one is gone. A pass sends each GET only once.
 
         Args:
             path: below ``/api2/json``, e.g. ``/cluster/status``; names go in by ``api_path``.
@@ -147,7 +148,10 @@ class PveApi:
             AuthRefused: certificate, token or privilege.
             ProtocolError: an error of the API, with its ``status``; or an answer that isn't one of the API.
         """
-        return self._ask("GET", path, params, deadline or self._clock.deadline(READ), at)
+        return once_per_pass(
+            (self, path, at, repr(sorted(params.items()))),
+            lambda: self._ask("GET", path, params, deadline or self._clock.deadline(READ), at),
+        )
 
     def query(self, path: str, /, *, deadline: Deadline | None = None, at: str | None = None, **params: Any) -> Reply:
         """Return the answer to a POST that changes nothing, such as an agent's ping.
@@ -235,6 +239,7 @@ class PveApi:
         return self._attempts(self._exchange, line, method, path, params, deadline)
 
     def _act(self, method: str, path: str, params: Mapping[str, Any], deadline: Deadline, at: str | None) -> Reply:
+        forget()
         line, index = self._reach(f"{method} {path}", deadline, at)
         try:
             reply = self._exchange(line, method, path, params, deadline)

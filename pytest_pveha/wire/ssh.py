@@ -21,6 +21,7 @@ import stat
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import NewType
 
@@ -30,6 +31,7 @@ from paramiko.ssh_exception import IncompatiblePeer
 
 from pytest_pveha.clock import READ, Clock, Deadline, Instant, seconds_left
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, TimedOut, Unreachable, UsageError
+from pytest_pveha.passes import forget, once_per_pass
 from pytest_pveha.wire import login_greeting, redaction
 from pytest_pveha.wire.persistent_shell import KeptShell
 from pytest_pveha.wire.streams import CHUNK, Stream
@@ -142,6 +144,8 @@ class Ssh:
     ) -> CommandResult:
         """Run ``command`` once under sh. What the user's own shell prints before it is left out.
 
+        A pass sends a command only once, unless it acts or has input.
+
         Args:
             command: words and values put together by ``quote``.
             acts: the command changes something. A lost link is then reported as "unknown whether it ran", and the
@@ -155,7 +159,12 @@ class Ssh:
             AuthRefused: host key, user, key or sudo; nothing was run.
             ProtocolError: no SSH server, or one that runs no commands.
         """
-        deadline = deadline or self._clock.deadline(READ)
+        send = partial(self._send, command, deadline or self._clock.deadline(READ), acts, input, reads=reads)
+        if acts:
+            forget()
+        return send() if acts or input is not None else once_per_pass((self, command), send)
+
+    def _send(self, command: str, deadline: Deadline, acts: bool, input: bytes | None, *, reads: bool) -> CommandResult:
         for fresh in (False, True):
             if deadline.expired():
                 raise Unreachable(f"{self.target.who}: the deadline had passed before {_short(command)} was sent")

@@ -10,8 +10,8 @@ import pytest
 
 PACKAGE = Path(__file__).parents[2] / "pytest_pveha"
 
-EVERYBODY = {"errors", "clock", "extensions", "whole_files", "terms"}
-"""What every part may import; ``clock`` itself needs errors alone."""
+EVERYBODY = {"errors", "clock", "passes", "extensions", "whole_files", "terms"}
+"""What every part may import; ``clock`` itself needs errors and passes alone."""
 
 FIELD = {"inventory", "handles", "observe", "record"}
 """What acts on a site and remembers it. The wire is reached through handles alone."""
@@ -23,6 +23,7 @@ ALLOWED: dict[str, set[str]] = {
     "__init__": set(),
     "errors": set(),
     "clock": set(),
+    "passes": set(),
     "extensions": set(),
     "whole_files": set(),
     "terms": set(),

@@ -1,0 +1,160 @@
+"""Read the site once per pass, and its nodes in parallel.
+
+A pass is one look at a site that nothing of ours changes meanwhile: ``pveha check``, the gate, one interlock. While it
+is open, the clients of API and SSH send each read only once, so checks simply ask for what they need:
+
+    with one_pass(site.clock):
+        kernels = site.nodes.each(lambda node: node.command(None, "uname", "-r"))
+
+These rules keep old answers from code that needs the present:
+
+* Only the thread that opened the pass uses it, and the workers of its ``in_parallel``. Watchers never do.
+* A pass begins empty, also inside of another one. That other one forgets its answers.
+* It forgets them when its thread sleeps, waits for a condition, or sends anything that may change the site.
+* It keeps no answer for longer than ``KEPT``, and never that a node was unreachable.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Hashable, Iterable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from dataclasses import dataclass
+from typing import Any, Final, Protocol, TypeVar
+
+from pytest_pveha.errors import AuthRefused, ProtocolError
+
+K = TypeVar("K", bound=Hashable)
+T = TypeVar("T")
+
+KEPT: Final = 120 * 10**9
+"""Nanoseconds after which a pass asks again."""
+
+AT_ONCE: Final = 8
+"""How many requests about guests are under way at a time. They all go through one node's pveproxy, which has three
+worker processes and also serves the web interface."""
+
+
+class _Clock(Protocol):
+    """The part of ``clock.Clock`` that a pass uses. That module imports this one."""
+
+    def now(self) -> Any: ...
+
+    def spawn(self, name: str, body: Callable[[], None]) -> Any: ...
+
+
+@dataclass(frozen=True, slots=True)
+class _Answer:
+    asked: int
+    value: Any = None
+    refusal: AuthRefused | ProtocolError | None = None
+
+
+class Pass:
+    """The answers of one pass. It can be opened again, as the readiness tests of a run do one after the other."""
+
+    def __init__(self, clock: _Clock) -> None:
+        self.clock = clock
+        self.answers: dict[Hashable, _Answer] = {}
+
+    @contextmanager
+    def open(self) -> Iterator[None]:
+        """While open, this thread's reads are answered from the pass."""
+        if _thread.latest is not self:
+            forget()
+            self.answers = {}
+        outer, _thread.open, _thread.latest = _thread.open, self, self
+        try:
+            yield
+        finally:
+            _thread.open = outer
+            if outer is not None:
+                _thread.latest = outer
+
+
+class _Thread(threading.local):
+    open: Pass | None = None
+    latest: Pass | None = None
+    """The pass that was open last. No other one of this thread has answers that will be used."""
+
+
+_thread = _Thread()
+
+
+def one_pass(clock: _Clock) -> AbstractContextManager[None]:
+    """Open a new pass."""
+    return Pass(clock).open()
+
+
+def forget() -> None:
+    """Drop the answers of this thread's pass, open or not: the site may be different from now on."""
+    if _thread.latest is not None:
+        _thread.latest.answers = {}
+
+
+@contextmanager
+def no_pass() -> Iterator[None]:
+    """While open, every read goes to the site. What the pass had read before is forgotten."""
+    forget()
+    outer, _thread.open = _thread.open, None
+    try:
+        yield
+    finally:
+        _thread.open = outer
+        if outer is not None:
+            _thread.latest = outer
+
+
+def once_per_pass(question: Hashable, ask: Callable[[], T]) -> T:
+    """Return what ``ask`` returns, or what it returned for that question in the open pass. Don't modify it.
+
+    A refusal is an answer too, and is raised again. Workers that ask the same at the same time each send it: on a
+    simulated site a thread may only wait on the clock.
+    """
+    if (current := _thread.open) is None:
+        return ask()
+    answers, now = current.answers, current.clock.now().mono  # if they are forgotten during ``ask``, so is this one
+    answer = answers.get(question)
+    if answer is None or now - answer.asked > KEPT:
+        try:
+            answer = _Answer(now, ask())
+        except (AuthRefused, ProtocolError) as refusal:
+            answer = _Answer(now, refusal=refusal)
+        answers[question] = answer
+    if answer.refusal is not None:
+        raise answer.refusal
+    value: T = answer.value
+    return value
+
+
+def in_parallel(things: Iterable[K], ask: Callable[[K], T], *, at_once: int = AT_ONCE) -> dict[K, T]:
+    """Return the answer about each thing, in their order. Outside of a pass, asks about one after the other.
+
+    ``ask`` only reads, and notes nothing in the observer. After an error no further question begins, and the error
+    of the first thing that failed is raised.
+    """
+    ordered, current = list(things), _thread.open
+    if current is None or len(ordered) < 2:
+        return {thing: ask(thing) for thing in ordered}
+    left = ordered[::-1]
+    answers: dict[K, T] = {}
+    errors: dict[K, Exception] = {}
+
+    def work() -> None:
+        _thread.open = _thread.latest = current
+        while not errors:
+            try:
+                thing = left.pop()
+            except IndexError:
+                return
+            try:
+                answers[thing] = ask(thing)
+            except Exception as error:
+                errors[thing] = error
+
+    with ExitStack() as workers:
+        for _ in range(min(at_once, len(ordered))):
+            workers.callback(current.clock.spawn("reader", work).join)
+    if errors:
+        raise next(errors[thing] for thing in ordered if thing in errors)
+    return {thing: answers[thing] for thing in ordered}
