@@ -20,6 +20,7 @@ from typing import Any
 from xml.etree import ElementTree
 
 from ruamel.yaml import YAML, YAMLError
+from true_plan import disagreements
 from warm_start import LIMIT, Ended, run_pytest
 
 from pytest_pveha.record.journal import Line, read
@@ -184,7 +185,9 @@ def outcome_of(done: Ended, place: Place) -> Outcome:
     verdict = place.latest / "verdict.json"
     assert verdict.is_file(), f"the run left no verdict:\n{done.output}"
     journal = read(place.latest / "journal.jsonl")
-    return Outcome(done.returncode, done.output, place.latest, json.loads(verdict.read_text()), journal, place.truth)
+    judged = json.loads(verdict.read_text())
+    assert disagreements(journal, judged) == [], done.output
+    return Outcome(done.returncode, done.output, place.latest, judged, journal, place.truth)
 
 
 @cache

@@ -24,6 +24,7 @@ from pytest_pveha.readiness.check import Check
 from pytest_pveha.run.current import open_run
 from pytest_pveha.run.interlock_check import interlock_check
 from pytest_pveha.run.site_checks import SiteChecks
+from pytest_pveha.scenario import site_guests
 from pytest_pveha.scenario.claims import Claims
 from pytest_pveha.scenario.guest_homes import Homes, homes_of
 from pytest_pveha.scenario.objectives import Objectives
@@ -123,12 +124,7 @@ def home(site: Site, guest: Guest) -> Node:
 @pytest.fixture
 def protected(guest: Guest, site: Site, objectives: Objectives) -> Guest:
     """``guest``, if it must be backed up. The test does not apply to a tier that needs no backup."""
-    tiers = site.backups.block.tiers if site.backups is not None else ()
-    if tiers and guest.tier not in tiers:
-        pytest.skip(f"not applicable: guests of tier {guest.tier} need no backup (backup.tiers)")
-    if objectives.restore_rto is None:
-        pytest.skip("not proven: no time is promised for a restore; set objectives.restore_rto")
-    return guest
+    return site_guests.protected(guest, site, objectives.restore_rto)
 
 
 @pytest.fixture

@@ -7,15 +7,18 @@ from typing import Any, TypeGuard
 
 import pytest
 
-from pytest_pveha.errors import PreflightRefused, PvehaError
+from pytest_pveha.errors import PreflightRefused, PvehaError, SiteError
 from pytest_pveha.faults.safety.forecast import Forecast
 from pytest_pveha.hooks.interruptions import Interruptions
 from pytest_pveha.hooks.progress import Progress
-from pytest_pveha.hooks.selected_tests import SelectedTests
+from pytest_pveha.hooks.selected_tests import SelectedTests, suite_tests
 from pytest_pveha.hooks.terminal_prompt import Prompt
-from pytest_pveha.planning.decision import PREDICTED, Knowledge
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.planning.decision import PREDICTED, Decision, Knowledge
 from pytest_pveha.planning.predictions import was_predicted
-from pytest_pveha.planning.preview import seconds_of, subject_of
+from pytest_pveha.planning.preflights import Preflights
+from pytest_pveha.planning.preview import Estimate, foresee, seconds_of, subject_of
+from pytest_pveha.record.kinds import PlanLine
 from pytest_pveha.report.junit import message, properties
 from pytest_pveha.report.words import role
 from pytest_pveha.run.current import OPEN_RUN
@@ -51,6 +54,10 @@ class Outcomes:
         """The ids of those that failed as the site's configuration predicts."""
         self._asked = False
         """Whether a person was asked after the first loss of a node."""
+        self._decisions: Mapping[str, Decision] | None = None
+        """What the plan says about the destructive tests, once the gate was asked."""
+        self.estimate = Estimate()
+        """How long the destructive tests take."""
         self.others_failed = False
         """Whether something failed that has no verdict: another project's test, or the teardown of a fixture."""
 
@@ -106,15 +113,14 @@ class Outcomes:
         takes = 0.0 if happened else seconds_of(test, run.asked.history.seconds)
         self._progress.begin(
             run.clock.now().mono / 1e9,
-            takes,
+            takes if self._runs(test) else 0.0,
             f"{test.title}{f' [{part}]' if part else ''}",
         )
         try:
             run.begin(test.id, test.title, expected)
             run.declare(declared)
             if declared is not None and not happened:
-                run.refuse_destructive(takes)
-                self._refuse(run, test)
+                self._refuse(run, test, takes)
             return (yield)
         except BaseException as caught:
             error = finish(run, self._interruptions.or_timeout(caught)) or caught
@@ -124,12 +130,51 @@ class Outcomes:
                 raise
             raise error from None
 
-    def _refuse(self, run: Run, test: SuiteTest) -> None:
-        """Raise PreflightRefused if the test can't run, whichever nodes it gets."""
+    def _runs(self, test: SuiteTest) -> bool:
+        return (self._decisions or {}).get(test.id, Decision()).runs
+
+    def _keeps_going(self, run: Run) -> bool:
+        return run.declared.simulated and bool(self._config.getoption("--pveha-keep-going"))
+
+    def _foresee(self, run: Run, first: SuiteTest) -> None:
+        """Once a run, record what a plan says now, and take the tests that won't run out of the estimate."""
+        if self._decisions is not None:
+            return
+        self._decisions, items = {}, first.item.session.items
+        tests = suite_tests(items[items.index(first.item) :])
+        try:
+            self._decisions, estimate = foresee(run, tests, keep_going=self._keeps_going(run))
+        except SiteError:  # each test finds out for itself
+            return
+        line = PlanLine([decision.row(test) for test, decision in self._decisions.items()])
+        run.journal.write_for(None, line.KIND, line.to_json())
+        if left := sum(not decision.runs for decision in self._decisions.values()):
+            self.estimate = estimate
+            self._progress.correct(estimate.seconds, runs=self._runs(first))
+            rest = f"; new estimate: {estimate}" if estimate.tests else ""
+            self._progress.line(f"{left} test{'s' * (left > 1)} will be refused or skipped{rest}")
+
+    def _refuse(self, run: Run, test: SuiteTest, takes: float) -> None:
+        """Raise as ``Run.refuse_destructive`` does, or PreflightRefused if the test can't run on any of its nodes."""
+        try:
+            run.refuse_destructive(takes)
+        except PreflightRefused:
+            if run.guard.gate.shut:
+                self._foresee(run, test)
+            raise
+        self._foresee(run, test)
         inventory, scene = run.declared, found_scene(run.declared, run.found)
-        keep_going = inventory.simulated and self._config.getoption("--pveha-keep-going")
         ask = Forecast(run.observer, run.guard.terms).objections
-        known = Knowledge(inventory, run.asked.history, scene, run.guard.gate, ask, running=True, keep_going=keep_going)
+        known = Knowledge(
+            inventory,
+            run.asked.history,
+            scene,
+            run.guard.gate,
+            ask,
+            preflights=Preflights(Observer(run.site, lambda kind, data: None), ask).refusals,
+            running=True,
+            keep_going=self._keeps_going(run),
+        )
         earlier = [(one, PREDICTED if one.id in self._predicted else verdict) for one, verdict in self._judged]
         if why := known.decide(test, candidates(inventory, scene, subject_of(test)), earlier).refused:
             raise carrying(PreflightRefused(in_words(why, len(why))), *why)

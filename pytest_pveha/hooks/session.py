@@ -22,7 +22,7 @@ from pytest_pveha.hooks.terminal_prompt import Prompt
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.verdict import Verdict
 from pytest_pveha.overview.index import list_site
-from pytest_pveha.planning.preview import Estimate, Preview, estimate, first_loss_notice, only_plans, with_ceph
+from pytest_pveha.planning.preview import Preview, estimate, first_loss_notice, only_plans, with_ceph
 from pytest_pveha.report.words import clean, short
 from pytest_pveha.run.current import OPEN_RUN
 from pytest_pveha.run.folder import RunFolder
@@ -56,7 +56,6 @@ class RunSession:
         self._interruptions = interruptions
         self._outcomes = outcomes
         self._prompt = prompt
-        self._estimate = Estimate()
         self._broken = ActiveFaults()
         self._plan_refused = False
         self._exit_reason = "finished"
@@ -133,7 +132,8 @@ class RunSession:
         gc.freeze()  # modules and collected tests stay to the end, and searching them for garbage takes long
         scene = found_scene(inventory, run.found)
         run_folder.plan = preview.document(asked, tests, scene)
-        self._estimate = estimate(tests, asked.history.seconds, with_ceph(scene, run.observer, tests))
+        expected = estimate(tests, asked.history.seconds, with_ceph(scene, run.observer, tests))
+        self._outcomes.estimate = expected
         if run_folder.approved is not None:
             try:
                 run_folder.approved.store(run.folder)
@@ -146,10 +146,10 @@ class RunSession:
             for answer in missing:
                 self._progress.line(f"  {'' if answer.warns else 'NO  '}{answer}", yellow=True)
         self._progress.line(f"site {inventory.name}: run {run.id}, evidence in {run.folder}")
-        self._progress.expect([test.id for test in tests], self._estimate.seconds)
-        if not self._estimate.tests:
+        self._progress.expect([test.id for test in tests], expected.seconds)
+        if not expected.tests:
             return
-        self._progress.line(f"estimate: {self._estimate}")
+        self._progress.line(f"estimate: {expected}")
         if not self._prompt.listens and (notice := first_loss_notice(inventory, asked.history, tests)):
             self._progress.line(f"warning: {notice}", yellow=True)
         omitted = left_out(inventory, self._selected.scope, ("victim", "minority", "node"))
@@ -208,7 +208,7 @@ class RunSession:
             yield from self._write_other_reports(session, run, run_folder)
             sealed = run_folder.seal(run)
             sealed += list_site(run_folder.root, run.declared)
-            conclusion.conclude(self._progress, run, verdict, self._estimate, sealed, run_folder.comparison)
+            conclusion.conclude(self._progress, run, verdict, self._outcomes.estimate, sealed, run_folder.comparison)
         except Unrecorded as error:
             session.exitstatus = conclusion.conclude_incomplete(self._progress, run, self._verdict, str(error))
         finally:

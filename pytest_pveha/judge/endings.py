@@ -33,6 +33,7 @@ INTERRUPTED: Final = _unproven("interrupted", "interrupted: {message}", "Run aga
 CUT_OFF: Final = _unproven("test-cut-off", "the run was cut off while it ran", "Run “pveha heal”, then run again")
 NOT_BEGUN: Final = _unproven("not-begun", "the journal does not say that it was begun", "Run again")
 SKIPPED: Final = _unproven("skipped", "{message}", "Give the test what it lacks, or waive it in the inventory")
+REFUSED: Final = _refusal("refused", "Fix what the message names; “pveha plan” shows whether it is gone")
 ERROR: Final = define("error", "{error}: {message}", "Fix what the message names, and repeat the test", "unknown")
 
 _FAILED: Final = _failure("assertion-failed", "Read in the test's details what it found")
@@ -55,7 +56,7 @@ _BY_ERROR: Final[Mapping[str, Code]] = {
     "DeadManFired": define(
         "undone-early", "{message}", "Find out what held the run up, and repeat the test", "unknown", verdict="invalid"
     ),
-    "PreflightRefused": _refusal("refused", "Fix what the message names; “pveha check” shows whether it is gone"),
+    "PreflightRefused": REFUSED,
     "UnsafeTarget": _refusal("no-consent", "Run “pveha plan”, and put the consent that it prints into the inventory"),
     "SiteDirty": _refusal("not-healed-yet", HEAL),
     "SiteBusy": _refusal("site-busy", "Wait for the other run; “pveha status” shows it"),

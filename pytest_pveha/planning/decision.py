@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+from itertools import chain
 
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.objections.codes import Cause, cause_of
@@ -11,6 +12,7 @@ from pytest_pveha.history import History
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.planning.predictions import Prediction, name_of, prediction_for
 from pytest_pveha.planning.reaches import OsdsOn, Way, touched, ways
+from pytest_pveha.record.kinds import Foreseen
 from pytest_pveha.run.gate import Gate
 from pytest_pveha.run.plan import PlanScene
 from pytest_pveha.selection.order import restore_unproven, safer_failure
@@ -49,6 +51,11 @@ class Decision:
             return self.skipped[0].verdict if self.skipped else "not proven"
         return PREDICTED if self.predicted else "accepted"
 
+    def row(self, test: str) -> Foreseen:
+        """Return it as the journal has it for the test with that id."""
+        reasons = (self.refused, self.doubts, self.predicted, self.skipped)
+        return Foreseen(test, *(tuple(dict.fromkeys(one.code for one in findings)) for findings in reasons))
+
 
 @dataclass(frozen=True, slots=True)
 class Knowledge:
@@ -63,9 +70,11 @@ class Knowledge:
     predicts: Callable[[Prediction], Sequence[Finding]] = lambda prediction: ()
     skips: Callable[[str, str], Finding | None] = lambda test, target: None
     """Says why the test with that name will skip itself on that target."""
+    preflights: Callable[[SuiteTest, str], Sequence[Finding]] = lambda test, target: ()
+    """Says why the test's fault itself refuses that target."""
     running: bool = False
-    """Whether the test is about to begin. The interlock is then asked right before each fault, so it is asked here only
-    about a test with several, which must not be refused half-way."""
+    """Whether the test is about to begin. The interlock and the fault are then asked right before the injection, so
+    they are asked here only about a test with several faults, which must not be refused half-way."""
     keep_going: bool = False
     """Whether riskier tests run after a failure."""
 
@@ -82,8 +91,10 @@ class Knowledge:
             return Decision(skipped=_each_once(filter(None, skips)))
         possible = ways(test, targets, self.scene, self.osds_on)
         against = [list(self._against(way)) for way in possible]
-        found = _each_once(finding for of_way in against for finding in of_way)
-        if against and all(any(map(_lasts, of_way)) for of_way in against):
+        asks_faults = test.losses > 1 or not self.running
+        own = [self.preflights(test, target) for target in targets if asks_faults and not _all_refused(against)]
+        found = _each_once(chain(*against, *own))
+        if _all_refused(against) or _all_refused(own):
             return Decision(tuple(filter(_lasts, found)))
         hit = {""}.union(*(touched(reach, self.scene) for way in possible for reach in way))
         return Decision(doubts=found, predicted=tuple(one for one in self._predicted(test) if one.subject in hit))
@@ -114,6 +125,10 @@ class Knowledge:
     def _predicted(self, test: SuiteTest) -> Sequence[Finding]:
         prediction = prediction_for(test)
         return () if prediction is None else self.predicts(prediction)
+
+
+def _all_refused(choices: Sequence[Sequence[Finding]]) -> bool:
+    return bool(choices) and all(any(map(_lasts, against)) for against in choices)
 
 
 def _lasts(finding: Finding) -> bool:

@@ -26,6 +26,7 @@ from pytest_pveha.planning.consent_block import consent_block
 from pytest_pveha.planning.decision import Decision, Knowledge
 from pytest_pveha.planning.documents import ask_papers
 from pytest_pveha.planning.other_runs import ask_others
+from pytest_pveha.planning.preflights import Preflights
 from pytest_pveha.planning.rights import ask_rights
 from pytest_pveha.planning.skips import skip_of
 from pytest_pveha.readiness.checks import run_checks
@@ -50,6 +51,7 @@ from pytest_pveha.run.plan import (
     usual_time,
 )
 from pytest_pveha.run.read_only import visited
+from pytest_pveha.run.run import Run
 from pytest_pveha.run.run_plan import Plan
 from pytest_pveha.run.stop_requests import WINDOW_END
 from pytest_pveha.scenario.ceph import osds_on, outlook
@@ -345,7 +347,7 @@ class Preview:
                 raise pytest.UsageError(f"--pveha-plan-json {path}: {error.strerror}") from None
         refused = refusals(document, self._inventory, LiveClock().utc())
         missing = self._missing_approval(document)
-        running = [test for test in tests if decisions.get(test.id, Decision()).runs]
+        running = _running(tests, decisions)
         known, played = asked.history.seconds, list(_taking_time(running, scene))
         expected = estimate(running, known, scene)
         asks = first_loss_notice(
@@ -421,18 +423,10 @@ class Preview:
             jobs = self._jobs(observer)
             answers = [ask_others(inventory, site), *ask_rights(inventory, observer)]
             troubles = [answer for answer in answers if answer.verdict in ("no", "cant_tell")]
-            scene, gate = with_ceph(scene, observer, tests), Gate.of(run_checks(observer), inventory)
-            known = Knowledge(
-                inventory,
-                asked.history,
-                scene,
-                gate,
-                Forecast(observer, site_terms(inventory, gate)).objections,
-                cache(lambda node: _osds(observer, node)),
-                cache(lambda prediction: prediction.findings(inventory, observer)),
-                cache(partial(skip_of, observer)),
-            )
-            return _Outlook(scene, document, _decide(known, document, tests), troubles + missing, gate.warnings, jobs)
+            gate = Gate.of(run_checks(observer), inventory)
+            known = _learn(inventory, asked.history, observer, with_ceph(scene, observer, tests), gate)
+            decisions = _decide(known, document, tests)
+            return _Outlook(known.scene, document, decisions, troubles + missing, gate.warnings, jobs)
 
     def _jobs(self, observer: Observer) -> list[str]:
         """Return a line for the next backup job, if it begins before the consent ends, or within a day."""
@@ -463,6 +457,40 @@ class Preview:
                 f"the site answers for cluster {scene.cluster!r}, the inventory is for {declared!r}: "
                 "wrong endpoint, or wrong inventory"
             )
+
+
+def _learn(inventory: InventoryFile, history: History, observer: Observer, scene: PlanScene, gate: Gate) -> Knowledge:
+    """Return knowledge that asks the site each question once."""
+    objections = Forecast(observer, site_terms(inventory, gate)).objections
+    return Knowledge(
+        inventory,
+        history,
+        scene,
+        gate,
+        objections,
+        cache(lambda node: _osds(observer, node)),
+        cache(lambda prediction: prediction.findings(inventory, observer)),
+        cache(partial(skip_of, inventory, observer)),
+        Preflights(observer, objections).refusals,
+    )
+
+
+def foresee(run: Run, tests: Sequence[SuiteTest], *, keep_going: bool) -> tuple[dict[str, Decision], Estimate]:
+    """Return what a plan would say now about these tests of a run that has asked its gate, and how long they take.
+
+    Raises:
+        SiteError: the site doesn't respond.
+    """
+    inventory, history, observer = run.declared, run.asked.history, Observer(run.site, lambda kind, data: None)
+    scene = with_ceph(live_scene(run.site), observer, tests)
+    document = plan(inventory, scene, run.asked.scope, [subject_of(test) for test in tests])
+    known = replace(_learn(inventory, history, observer, scene, run.guard.gate), keep_going=keep_going)
+    decisions = _decide(known, document, tests)
+    return decisions, estimate(_running(tests, decisions), history.seconds, scene)
+
+
+def _running(tests: Iterable[SuiteTest], decisions: Mapping[str, Decision]) -> list[SuiteTest]:
+    return [test for test in tests if decisions.get(test.id, Decision()).runs]
 
 
 def _decide(known: Knowledge, document: Document, tests: Sequence[SuiteTest]) -> dict[str, Decision]:

@@ -230,6 +230,26 @@ class GateLine(LineData):
 
 
 @model
+class Foreseen(Shape):
+    """The plan's decision about a test, as the codes of its reasons. Without any, the test is granted."""
+
+    id: str = ""
+    refused: Omitted[Sequence[str]] = ()
+    doubts: Omitted[Sequence[str]] = ()
+    predicted: Omitted[Sequence[str]] = ()
+    skipped: Omitted[Sequence[str]] = ()
+
+
+@model
+class PlanLine(LineData):
+    """What a plan says about the destructive tests, right before the first of them."""
+
+    KIND = "plan"
+
+    tests: Sequence[Foreseen] = ()
+
+
+@model
 class RunClose(LineData):
     """How the run ended."""
 

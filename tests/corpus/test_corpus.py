@@ -5,9 +5,11 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from true_plan import disagreements
 
+from pytest_pveha.judge.verdict import judge
 from pytest_pveha.sim.defects import DEFECTS
-from tests.corpus.journals import HERE, case, cases, expected, judged
+from tests.corpus.journals import HERE, case, cases, expected, journal, results
 from tests.mutants.test_planted_defects import CATCHES, REFUSED, REFUSED_RUN
 from tests.variants.variants import VARIANTS
 
@@ -17,8 +19,11 @@ LARGEST = 25_000_000
 
 @pytest.mark.parametrize("name", cases())
 def test_a_stored_journal_keeps_its_results(name: str) -> None:
-    """If a difference is a correction, `make corpus-results` stores it."""
-    assert judged(name) == expected()[name]
+    """If a difference is a correction, `make corpus-results` stores it. Its tests also went as its plan said."""
+    lines = journal(name)
+    verdict = judge(lines).to_json()
+    assert list(results(verdict)) == expected()[name]
+    assert disagreements(lines, verdict) == []
 
 
 def test_every_planted_defect_and_healthy_site_has_a_journal() -> None:

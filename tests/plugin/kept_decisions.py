@@ -9,19 +9,14 @@ from typing import Any
 
 from pytest_pveha.planning.decision import Decision, Knowledge
 
-KINDS = ("refused", "doubts", "predicted", "skipped")
-
 
 def pytest_configure(config: Any) -> None:
     foresee = Knowledge.foresee
 
     def keeping(known: Knowledge, tests: Any) -> dict[str, Decision]:
         decisions = foresee(known, tests)
-        codes = {
-            test: {kind: [one.code for one in getattr(decision, kind)] for kind in KINDS}
-            for test, decision in decisions.items()
-        }
-        Path(os.environ["DECISIONS"]).write_text(json.dumps(codes))
+        rows = [decision.row(test).to_json() for test, decision in decisions.items()]
+        Path(os.environ["DECISIONS"]).write_text(json.dumps(rows))
         return decisions
 
     Knowledge.foresee = keeping  # type: ignore[assignment,method-assign]

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 import whole_run
+from true_plan import disagreements, recorded
 from warm_start import run_pytest
 from whole_run import ROOT, Outcome, Place
 
+from pytest_pveha.record.kinds import Foreseen
 from tests.mutants.sites import SITES, guests_on
 from tests.proof import in_turn
 
@@ -26,7 +29,7 @@ UNFIT: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
     "migration required": ({"guests": GUESTS, "objectives": MUST_MIGRATE}, {}),
 }
 
-Decisions = dict[str, dict[str, list[str]]]
+Decisions = list[Foreseen]
 
 
 def planned(inventory: Path, here: Place, *words: str, suites: Path = ROOT / "suites") -> tuple[int, Decisions]:
@@ -35,31 +38,12 @@ def planned(inventory: Path, here: Place, *words: str, suites: Path = ROOT / "su
     typed = whole_run.typed(inventory, here, *words, "--pveha-plan", "-p", "tests.plugin.kept_decisions", suites=suites)
     done = run_pytest(typed, env={**here.environment, "DECISIONS": str(kept)}, cwd=ROOT)
     assert kept.is_file(), done.output
-    return done.returncode, json.loads(kept.read_text())
+    return done.returncode, [Foreseen.from_json(row) for row in json.loads(kept.read_text())]
 
 
 def assert_as_planned(decisions: Decisions, outcome: Outcome) -> None:
-    """What the plan refuses is refused before its first fault, what it grants isn't, and what it predicts fails."""
-    tests = {test["id"]: test for test in outcome.verdict["tests"]}
-    events = {line.test: line.data["event"] for line in outcome.journal if line.kind == "event"}
-    trials = {
-        (line.test, line.data["fault"]) for line in outcome.journal if line.kind == "fault.plan" and line.data["trial"]
-    }
-    broke = {
-        line.test
-        for line in outcome.journal
-        if line.kind == "fault.inject" and (line.test, line.data["fault"]) not in trials
-    }
-    for name, decision in decisions.items():
-        refusals = {finding["code"] for finding in tests[name]["findings"] if finding["level"] == "unsafe"}
-        assert refusals <= {*decision["refused"], *decision["doubts"]}, (name, tests[name]["reason"])
-        if decision["refused"]:
-            assert refusals, name
-            assert events.get(name, name) not in broke, name
-        elif decision["skipped"]:
-            assert tests[name]["verdict"] in ("not proven", "not applicable"), name
-        elif decision["predicted"] and not refusals:
-            assert tests[name]["verdict"] == "rejected", name
+    """The run has decided as the plan did. That its tests went so is asserted for every whole run."""
+    assert recorded(outcome.journal) == decisions
 
 
 def result(outcome: Outcome, name: str) -> dict[str, Any]:
@@ -79,10 +63,27 @@ def test_a_stale_lock_refuses_only_the_tests_of_its_node() -> None:
         exit_code, decisions = planned(inventory, here, *words)
         outcome = whole_run.run(inventory, here, *words)
     assert exit_code == 1
-    assert [decision["refused"] for decision in decisions.values()] == [[], [], ["stale-lock"]]
-    assert [bool(decision["skipped"]) for decision in decisions.values()] == [False, True, False]
+    assert [list(decision.refused) for decision in decisions] == [[], [], ["stale-lock"]]
+    assert [bool(decision.skipped) for decision in decisions] == [False, True, False]
     assert_as_planned(decisions, outcome)
     assert result(outcome, "test_killed[vm:101]")["verdict"] == "accepted"
+    assert "2 tests will be refused or skipped; new estimate: about " in outcome.output
+    granted = [replace(row, refused=(), skipped=()) for row in decisions]
+    assert len(disagreements(outcome.journal, outcome.verdict, granted)) == 2
+
+
+@pytest.mark.parametrize(
+    ("site", "defect", "test", "code"),
+    [
+        pytest.param("backups", "restore-key-missing", "test_restored_beside_itself and 101", "restore-no-key"),
+        pytest.param("", "bmc-cables-swapped", "test_power_loss_of_one_node and other-1", "refused"),
+    ],
+)
+def test_the_plan_knows_what_a_fault_itself_refuses(site: str, defect: str, test: str, code: str) -> None:
+    blocks, simulator = SITES[site]
+    with whole_run.place() as here:
+        exit_code, decisions = planned(here.inventory(blocks, **simulator, defects=[defect]), here, "-k", test)
+    assert (exit_code, [list(decision.refused) for decision in decisions]) == (1, [[code]])
 
 
 @pytest.mark.slow
@@ -93,7 +94,7 @@ def test_a_predicted_failure_stops_no_riskier_test() -> None:
         exit_code, decisions = planned(inventory, here, *words)
         outcome = whole_run.run(inventory, here, *words)
     assert exit_code == 1
-    assert [decision["predicted"] for decision in decisions.values()] == [["migration-required"], []]
+    assert [list(decision.predicted) for decision in decisions] == [["migration-required"], []]
     assert_as_planned(decisions, outcome)
     assert "not_moved" in codes(outcome, "guests_move")
 

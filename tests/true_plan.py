@@ -1,0 +1,50 @@
+"""The tests that a plan grants are the tests that run. Every whole run and every stored journal is held to that."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from pytest_pveha.faults.safety.objections.codes import CAUSES, Cause
+from pytest_pveha.record.journal import Line
+from pytest_pveha.record.kinds import Foreseen, PlanLine
+
+UNFORESEEABLE = {"no-consent", "site-busy", "not-healed-yet"} | {
+    code for code, cause in CAUSES.items() if cause in (Cause.PASSING, Cause.RUN)
+}
+"""Refusals for the time, for other people's work, and for the consent, which a plan tells apart from its decisions."""
+
+
+def recorded(journal: Sequence[Line]) -> list[Foreseen]:
+    """Return the decisions of the run's plan; none if the run didn't come as far as its gate."""
+    return [row for line in journal if line.kind == PlanLine.KIND for row in PlanLine.from_json(line.data).tests]
+
+
+def disagreements(journal: Sequence[Line], verdict: Mapping[str, Any], plan: Sequence[Foreseen] = ()) -> list[str]:
+    """Return the tests of our suites that didn't go as planned, up to the first that brings news about the site.
+
+    docs/reference/plan.md lists what a plan can't know.
+    """
+    tests = {test["id"]: test for test in verdict["tests"]}
+    events = {line.test: line.data["event"] for line in journal if line.kind == "event"}
+    begun = {line.test for line in journal if line.kind in ("fault.plan", "ask")}
+    postponed = {line.test for line in journal if line.kind == "note" and line.data.get("postponed")}
+    found = []
+    for row in plan or recorded(journal):
+        if not row.id.startswith("suites/") or (test := tests.get(row.id)) is None:
+            break
+        began = events.get(row.id, row.id) in begun
+        codes = {finding["code"] for finding in test["findings"]}
+        refusals = {finding["code"] for finding in test["findings"] if finding["level"] == "unsafe"}
+        if row.refused or row.skipped:
+            if began or test["verdict"] == "accepted":
+                found.append(f"{row.id} ran, but the plan said {row}")
+        elif not began and row.id not in postponed and refusals - {*row.doubts} - UNFORESEEABLE:
+            found.append(f"{row.id} was granted, and refused: {test['reason']}")
+        elif not began and (test["verdict"] == "not applicable" or "skipped" in codes):
+            found.append(f"{row.id} was granted, and skipped: {test['reason']}")
+        elif row.predicted and test["verdict"] == "accepted":
+            found.append(f"{row.id} was accepted, but the plan said {row}")
+        elif test["verdict"] != "accepted" and not row.predicted and not refusals & {*row.doubts}:
+            break
+    return found
