@@ -1,4 +1,4 @@
-"""One model for each kind of journal line, shared by the writers and the readers. Meanings: docs/reference/journal.md.
+"""One model for each kind of journal line, shared by the writers and the readers. Format: docs/reference/journal.md.
 
 Times named ``low``, ``high``, ``before``, ``after``, ``first``, ``last``, ``first_end`` and ``last_end`` are monotonic
 nanoseconds of the journal's own clock.
@@ -116,16 +116,21 @@ class RunOpen(LineData):
     cluster: str = ""
     pveha: str = ""
     pve: Mapping[str, str] = field(default_factory=dict)
+    """Each node's version of Proxmox VE."""
     software: Omitted[Mapping[str, Any] | None] = None
+    """Each node's packages, kernel, firmware, watchdog and NICs."""
     inventory_sha256: str = ""
     scope: str = ""
     partial: bool = True
+    """Whether the user left tests out."""
     selected: Sequence[ListedTest] = ()
     not_selected: Sequence[ListedTest] = ()
     not_applicable: Sequence[ListedTest] = ()
     waived: Sequence[ListedTest] = ()
     unprovable: Omitted[Sequence[ListedTest] | None] = None
+    """Selected tests that are not proven because the site lacks redundancy."""
     not_asked: Later[Sequence[ListedTest]] = ()
+    """Readiness tests that weren't selected."""
     objectives: Mapping[str, Any] = field(default_factory=dict)
     levels: Omitted[Sequence[Any] | None] = None
     approval: Later[RecordedApproval | None] = None
@@ -150,9 +155,11 @@ class SnapshotLine(LineData):
     KIND = "snapshot"
 
     as_: str = ""
+    """Either found or left."""
     site: Mapping[str, Any] = field(default_factory=dict)
     differences: Omitted[Sequence[str] | None] = None
     surroundings: Omitted[Sequence[str] | None] = None
+    """Differences that a reboot or other people made."""
     ready: Omitted[Readiness | None] = None
     by_others: Omitted[Sequence[str] | None] = None
     """The rows of ``surroundings`` that other people made."""
@@ -214,6 +221,7 @@ class GateCheck(Shape):
     id: str = ""
     title: str = ""
     answer: str = ""
+    """Also not_there: the check needs Proxmox VE, which the site doesn't have."""
     saw: str = ""
     advice: str = ""
     short: Omitted[str] = ""
@@ -259,6 +267,7 @@ class RunClose(LineData):
     exit_reason: str = ""
     not_run: Sequence[str] = ()
     waited: Later[int | None] = None
+    """Nanoseconds spent waiting for the site; ``watched`` has those spent watching it on purpose."""
     watched: Later[int | None] = None
     why: Omitted[str] = ""
 
@@ -273,7 +282,9 @@ class Note(LineData):
     requested: Omitted[Sequence[str] | None] = None
     """HA services that were asked to start, stop or disable."""
     repaired: Omitted[bool] = False
+    """Whether the run put this right itself. The verdict lists it."""
     postponed: Omitted[bool] = False
+    """Whether the time or the state of the site kept the test from its turn."""
 
 
 # --- tests ------------------------------------------------------------------------------------------------------------
@@ -354,6 +365,7 @@ class ClaimLine(LineData):
     default: Omitted[bool] = False
     """Whether the objective is our default, not the site's own."""
     package: Omitted[str] = ""
+    """The package and version of a site's own measure; without a package, ``module`` names it."""
     module: Omitted[str] = ""
 
 
@@ -456,8 +468,11 @@ class FaultPlan(FaultLine):
     type: str = ""
     params: Mapping[str, Any] = field(default_factory=dict)
     undo: Mapping[str, Any] = field(default_factory=dict)
+    """``by_hand`` has what a person types."""
     trial: Later[bool] = False
+    """Whether this is the short cut before the real one."""
     unattended: Later[bool] = False
+    """Whether the nodes undo it themselves."""
     package: Omitted[str] = ""
     about: Omitted[AboutFault | None] = None
 
@@ -545,6 +560,7 @@ class WatchLine(LineData):
     subject: str = ""
     what: str = ""
     period_ms: int = 0
+    """The longest time between two questions."""
     patience_ms: Omitted[int | None] = None
     """How long it waits for an answer, if it sends its next questions meanwhile."""
 
@@ -564,14 +580,17 @@ class Samples(LineData):
     answer: str = ""
     saw: str = ""
     first: int = 0
+    """When the first question was sent; it was answered at ``first_end``. The same holds for ``last``."""
     last: int = 0
     first_end: int = 0
     last_end: int = 0
     count: int = 0
     worst_gap: int = 0
+    """The longest time (ns) between two questions."""
     first_out: Omitted[int | None] = None
     """By when the first question had left, if nobody answered it."""
     worst_late: int = 0
+    """The longest delay (ns) against the schedule."""
 
     @property
     def is_sound(self) -> bool:
@@ -616,6 +635,7 @@ class Seen(LineData):
     low: int = 0
     high: int = 0
     source: str = ""
+    """One of api, ssh, bmc and journal NODE."""
 
     @property
     def is_sound(self) -> bool:
@@ -676,7 +696,9 @@ class LedgerRead(LedgerAnswer):
     last: int | None = None
     acknowledged: int = 0
     failed: int = 0
+    """Writes that failed to sync."""
     broken: int = 0
+    """Writes that don't fit into the chain of hashes, whose last one is ``head``."""
     head: str = ""
     begun: int | None = None
     first_ack: int | None = None
@@ -700,6 +722,7 @@ class LedgerCheck(LedgerAnswer):
     lost: int = 0
     first_lost: int | None = None
     kept: int = 0
+    """The last write that is still there, with its incarnation ``kept_of`` and its time ``kept_ack``."""
     kept_of: str | None = None
     kept_ack: int | None = None
     copy: Omitted[str] = ""
@@ -779,6 +802,7 @@ class TasksLine(LineData):
     took: Later[Sequence[tuple[str, str, float]]] = ()
     """Type, id and seconds of each that has ended."""
     failed: Later[Sequence[str]] = ()
+    """The first three with different errors, in words."""
 
 
 @model
@@ -849,6 +873,7 @@ class BackupLine(LineData):
     guest: str = ""
     volume: str = ""
     taken: int | None = None
+    """Its time stamp (epoch s)."""
     least: float = 0.0
     most: float = 0.0
     size: Later[int | None] = None
