@@ -95,11 +95,6 @@ def cards(interfaces: str) -> dict[str, str]:
     return {card: user for card, user in needed.items() if card not in made and _NAME.fullmatch(card)}
 
 
-def hotplugged(interfaces: str) -> set[str]:
-    """Return the links that are started whenever they appear, so that they may be absent."""
-    return {name for first, *rest in _lines(interfaces) if first == "allow-hotplug" for name in rest}
-
-
 def _lines(interfaces: str) -> Iterator[list[str]]:
     return filter(None, (line.partition("#")[0].split() for line in interfaces.replace("\\\n", " ").split("\n")))
 

@@ -17,8 +17,6 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.requests import (
     CEPH_FLAGS,
-    DISK,
-    FIREWALL,
     GUESTS,
     PEOPLES_SETTINGS,
     RESOURCE,
@@ -99,7 +97,7 @@ def who_did(change: Change, traces: Traces) -> list[Cause]:
         for request in traces.requests
         if request.may_have_written(change.subject, change.item, new=change.before is None)
     ]
-    return [*tasks, *requests, *_migrations(change, traces.tasks), *_inferred(change, traces)]
+    return [*tasks, *requests, *_inferred(change, traces)]
 
 
 def done_by(causes: Iterable[Cause], whom: Collection[By]) -> bool:
@@ -143,8 +141,6 @@ def _about(change: Change) -> tuple[What, str]:
     """Return what a task must do to explain the change, and the number of its guest; empty if it has none."""
     if change.subject == RESOURCES:
         return What.HA_STATE, GuestId.of(change.item).number
-    if firewall := FIREWALL.fullmatch(change.subject):
-        return change.what, firewall["number"] or ""
     return change.what, GuestId.of(change.subject).number if change.subject.startswith(GUESTS) else ""
 
 
@@ -165,13 +161,6 @@ def _is_part_of_stop_all(task: Task, tasks: Iterable[Task]) -> bool:
         (whole.type, whole.node) == (STOP_ALL, task.node) and whole.begin - SLACK <= task.begin <= whole.end + SLACK
         for whole in tasks
     )
-
-
-def _migrations(change: Change, tasks: Sequence[Task]) -> Iterator[Cause]:
-    """Yield the migrations that may have given a guest's disk another volume. Most of them change no disk."""
-    if change.subject.startswith(GUESTS) and DISK.fullmatch(change.item):
-        moves = who_did(Change(What.MOVED, change.subject), Traces(tasks))
-        yield from (cause for cause in moves if not cause.asked_ha)
 
 
 def _inferred(change: Change, traces: Traces) -> Iterator[Cause]:

@@ -28,21 +28,12 @@ NODE_FILES: Final = {
 """Files of each node that HA depends on → the part of the node's API that writes them, if any."""
 
 DISK: Final = re.compile(r"(?:scsi|virtio|sata|ide|efidisk|tpmstate|mp|unused)\d+|rootfs")
-"""Keys of a guest's disks. A migration with local disks may give them other volumes."""
+"""Keys of a guest's disks."""
 OPTIONS: Final = " (options)"
 """Suffix of the items that hold the options of a disk or mount, such as the cache mode."""
 
-FIREWALL: Final = re.compile(r"nodes/(?P<node>[^/]+)/host\.fw|firewall/(?P<number>[0-9]+)\.fw")
-"""The firewall's file of a node or of a guest."""
-
-_SET_ALONG: Final = {"boot": rf"{DISK.pattern}|cdrom|(?:net|hostpci|usb)\d+", "bootdisk": "boot", "machine": "ostype"}
-"""Setting → those with which Proxmox VE may change it: the boot order loses a device that is removed, and gains a new
-CD drive (qemu-server 9.2.6, API2/Qemu.pm, update_vm_api)."""
-
 _GUEST = r"/nodes/[^/]+/(?:qemu|lxc)(?:/{vmid}(?:/(?!status/|agent/|vncproxy|termproxy|spiceproxy|migrate).*|)|)"
 """Paths that change or remove a guest. Without a number a guest is created or restored."""
-_GUEST_FIREWALL = r"/nodes/[^/]+/(?:qemu|lxc)(?:/{vmid}/firewall/.*|/{vmid}|/[0-9]+/clone|)"
-"""Paths that change a guest's firewall. Its file also goes with the guest, and comes with a clone or a restore."""
 _RESOURCE = r"/cluster/ha/resources/(?:\w+(?::|%3[Aa])|){vmid}|/nodes/[^/]+/(?:qemu|lxc)/{vmid}(?:/status/.*|)"
 """Paths that change or remove a guest's HA resource. Starting or stopping the guest sets its state."""
 _POOLS = r"/nodes/[^/]+/ceph/(?:pools?|fs)(?:/.*|)"
@@ -56,7 +47,7 @@ _FILES: Final = {
     "ceph.conf": r"/nodes/[^/]+/ceph/.*",
     "firewall/cluster.fw": r"/cluster/firewall/.*",
 }
-"""File → the paths that write it. Any other file counts as written by whatever names its folder or itself."""
+"""File → the paths that write it. No request explains a change in any other file."""
 _SETTINGS: Final = {
     OPTION: _FILES["datacenter.cfg"],
     RULE: r"/cluster/ha/rules{name}",
@@ -89,8 +80,9 @@ class ChangeRequest:
     def _names(self, item: str) -> bool:
         """Return whether its settings include the item. A disk that is taken away becomes another's: ``unused0``."""
         item = item.removesuffix(OPTIONS)
-        along = f"{DISK.pattern}|cdrom" if DISK.fullmatch(item) else _SET_ALONG.get(item, "")
-        return not self.items or item in self.items or any(re.fullmatch(along, name) for name in self.items)
+        return (
+            not self.items or item in self.items or bool(DISK.fullmatch(item) and any(map(DISK.fullmatch, self.items)))
+        )
 
 
 def _paths(part: str, item: str, *, new: bool) -> str | None:
@@ -107,9 +99,4 @@ def _paths(part: str, item: str, *, new: bool) -> str | None:
     for start, paths in _SETTINGS.items():
         if part.startswith(start):
             return paths.format(name=f"(?:/{re.escape(part.removeprefix(start))}){'?' if new else ''}")
-    if firewall := FIREWALL.fullmatch(part):
-        node = firewall["node"]
-        return rf"/nodes/{re.escape(node)}/firewall/.*" if node else _GUEST_FIREWALL.format(vmid=firewall["number"])
-    folder, _, name = part.rpartition("/")
-    words = [re.escape(word) for word in (folder.rpartition("/")[2], name.partition(".")[0]) if word]
-    return _FILES.get(part, rf".*/(?:{'|'.join(words)})(?:/.*|)")
+    return _FILES.get(part)

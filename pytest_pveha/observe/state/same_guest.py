@@ -33,8 +33,8 @@ CLOCK = 10.0
 """Seconds by which a guest's clock may differ from ours."""
 MOST = 0.5
 """The part of a page's stable text that must be there again: news and offers change."""
-FILLED, FEW = 2 / 3, 5
-"""The part of a page's number of texts that it must have again, unless it lacks only a few: news replace each other."""
+FILLED = 2 / 3
+"""The part of a page's number of texts that it must have again: news replace each other."""
 
 EXPIRED = ", expired"
 
@@ -79,8 +79,8 @@ _BARE = re.compile(r"<[/!]?[\w-]*(?: html)?\s*/?>", re.IGNORECASE)
 class Marks:
     """What identifies a guest. An empty or None value wasn't observed."""
 
-    pages: dict[str, frozenset[str]] = field(default_factory=dict)
-    """URL → texts that were the same each time, also in every later comparison that found the same page."""
+    pages: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    """URL → texts that were the same each time."""
     certificates: Mapping[str, str] = field(default_factory=dict)
     """URL → for whom the server's certificate is, and by whom."""
     name: str | None = None
@@ -171,10 +171,7 @@ def _inside(observer: Observer, guest: Guest, node: str) -> tuple[str | None, fl
 
 
 def compare(observer: Observer, guest: Guest, node: str, before: Marks) -> list[Finding]:
-    """Return how the guest, which runs on that node, differs from its marks. What it had not is not asked for.
-
-    Texts that have changed on the same page are taken out of the marks, so that news don't add up during a night.
-    """
+    """Return how the guest, which runs on that node, differs from its marks. What it had not is not asked for."""
     sid, wrong, silent = guest.sid, list[Finding](), list[str]()
     for page in guest.pages:
         if page.url not in before.pages:
@@ -182,11 +179,8 @@ def compare(observer: Observer, guest: Guest, node: str, before: Marks) -> list[
         if (shown := _shown(observer, page)) is None:
             silent.append(f"{page} doesn't respond")
             continue
-        stable = before.pages[page.url]
-        if how := _differs(stable, shown[0]):
+        if how := _differs(before.pages[page.url], shown[0]):
             wrong.append(OTHER_PAGE(sid, f"{page} {how}", node=node, page=str(page)))
-        else:
-            before.pages[page.url] = stable & shown[0]
         if (was := before.certificates.get(page.url)) and shown[1] not in (was, was.removesuffix(EXPIRED)):
             wrong.append(OTHER_CERTIFICATE(sid, f"{was} → {shown[1] or 'none'}", node=node, page=str(page)))
     if before.name is not None:
@@ -205,8 +199,7 @@ def _differs(stable: frozenset[str], shown: frozenset[str]) -> str:
     """Return why these texts are of another page than the stable ones; empty if they aren't."""
     if stable - shown and (errors := sorted(_errors(shown) - _errors(stable))):
         return f"says {errors[0]!r}"
-    emptied = len(shown) < FILLED * len(stable) and len(stable) - len(shown) > FEW
-    if emptied or len(stable & shown) < MOST * len(stable):
+    if len(shown) < FILLED * len(stable) or len(stable & shown) < MOST * len(stable):
         return f"has only {len(stable & shown)} of its {len(stable)} texts"
     return ""
 

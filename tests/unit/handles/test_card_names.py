@@ -23,9 +23,8 @@ ip() { cat links; }
 setpriv() { shift 3; unprivileged=1; "$@"; }
 udevadm() {
     for last; do :; done
-    if [ "$1" = info ]; then reply=info; else reply=$2; fi
-    if [ "$reply" = net_setup_link ] && [ -z "$unprivileged" ]; then : > asked-as-root; fi
-    cat "$reply.${last##*/}"
+    if [ "$2" = net_setup_link ] && [ -z "$unprivileged" ]; then : > asked-as-root; fi
+    cat "$2.${last##*/}"
 }
 """
 NETWORK, SOURCED = "/etc/network/interfaces", "/etc/network/interfaces.d"
@@ -83,7 +82,6 @@ KEPT = {
     "rule in upper case": bridge() | nic() | {RULES: RULE.replace(MAC, MAC.upper())},
     "rule on two lines": bridge("lan0") | nic("lan0") | {RULES: RULE.replace(", NAME", ", \\\n  NAME")},
     "rule by slot": bridge("lan0") | nic("lan0") | {RULES: 'KERNELS=="0000:04:00.0", NAME="lan0"\n'},
-    "rule of a package": bridge("idrac") | nic("idrac") | {"/usr/lib/udev/rules.d/73-a.rules": 'NAME="idrac"\n'},
     "file switched off": bridge() | nic() | {f"{LINK}.off": pinned("nic0")[FIRST_PIN]},
     "file for another NIC": bridge() | nic() | {LINK: BY_PATH},
     "file by path": bridge("lan0") | nic("lan0", file=LINK) | {LINK: BY_PATH},
@@ -91,9 +89,6 @@ KEPT = {
     | nic("lan0")
     | {LINK: "[Match]\nOriginalName=eth0\n[Link]\nName=lan0\n"},
     "earlier file wins": bridge("lan0") | nic("lan0", file=LINK) | {LINK: BY_PATH} | pinned("nic0"),
-    "own policy": bridge()
-    | nic(slot="ens1")
-    | {"/etc/systemd/network/99-default.link.d/a.conf": "[Link]\nNamePolicy=path\n"},
     "pin for the next boot": bridge("nic0") | nic(file=FIRST_PIN, named="nic0") | pinned("nic0"),
     "configured for the next name": bridge("enp5s0") | nic(path="enp5s0"),
     "pinned bond": nic("nic0", file=FIRST_PIN)
@@ -101,10 +96,8 @@ KEPT = {
     | BOND
     | pinned("nic0")
     | pinned("nic1", OTHER_MAC),
-    "virtual function": bridge("nic0v1") | nic("nic0v1") | pinned("nic0", OTHER_MAC),
     "net.ifnames=0": bridge("eth0") | nic("eth0"),
     "alternative name": bridge() | nic("eno1", more="\\    altname enp4s0", onboard="eno1"),
-    "hotplug": nic() | {NETWORK: "allow-hotplug en05\niface en05 inet static\n"},
     "file not sourced": bridge() | nic() | {f"{SOURCED}/old": bridge("eno7")[NETWORK]},
 }
 LOST = {
@@ -125,7 +118,6 @@ UNCERTAIN = {
     "rule with a program": bridge() | nic() | {RULES: RULE.replace('NAME="lan0"', 'PROGRAM="/a", NAME="%c"')},
     "file without a name": bridge() | nic(file=LINK) | {LINK: f"[Match]\nMACAddress={MAC}\n[Link]\nWakeOnLan=magic\n"},
     "other scheme": bridge() | nic(path="enp5s0") | {"/etc/kernel/cmdline": "quiet net.naming-scheme=v252\n"},
-    "old name stays as an alternative": bridge() | nic(slot="ens1") | {"/usr/share/ifupdown2/a.py": "altname\n"},
 }
 
 

@@ -49,7 +49,6 @@ def test_a_guest_is_compared_wherever_it_lies() -> None:
 
 
 def test_the_options_of_a_disk_are_compared_apart_from_its_volume() -> None:
-    """A migration explains another volume, but not another cache mode."""
     was = guest(more="scsi0: a:vm-101-disk-0,discard=on,size=8G")
     moved = guest(more="scsi0: b:vm-101-disk-1,discard=on,format=raw,size=8G")
     unsafe = guest(more="scsi0: a:vm-101-disk-0,cache=unsafe,discard=on,size=8G")
@@ -177,8 +176,6 @@ def observer(writes: list[ChangeRequest], tasks: list[RecentTask], monkeypatch: 
         ("/nodes/n1/qemu/101/status/start", "", "vm:101", "memory", False),
         ("/nodes/n1/qemu/101/agent/ping", "", "vm:101", "memory", False),
         ("", "qmigrate", "vm:101", "memory", False),
-        ("", "qmigrate", "vm:101", "scsi0", True),
-        ("", "qmigrate", "vm:101", "scsi0 (options)", False),
         ("", "qmmove", "vm:101", "scsi0", True),
         ("/nodes/n1/qemu/101", "", "vm:101", "", True),
         ("", "qmdestroy", "vm:101", "", True),
@@ -191,10 +188,7 @@ def observer(writes: list[ChangeRequest], tasks: list[RecentTask], monkeypatch: 
         ("/cluster/ha/resources/vm:101", "", "storage.cfg", "nfs: vault", False),
         ("/cluster/firewall/rules/1", "", "firewall/cluster.fw", "", True),
         ("/cluster/ha/resources/vm:101/migrate", "", "firewall/cluster.fw", "", False),
-        ("/nodes/n1/firewall/options", "", "nodes/n1/host.fw", "", True),
         ("/nodes/n1/status", "", "nodes/n1/host.fw", "", False),
-        ("/nodes/n1/qemu/101/firewall/rules", "", "firewall/101.fw", "", True),
-        ("", "qmrestore", "firewall/101.fw", "", True),
         ("/nodes/n1/qemu/101/status/start", "", "firewall/101.fw", "", False),
         ("/nodes/n1/ceph/pool/rbd", "", "pool rbd", "min_size", True),
         ("/nodes/n1/qemu/101/config", "", "node n1", "/srv", False),
@@ -206,7 +200,7 @@ def observer(writes: list[ChangeRequest], tasks: list[RecentTask], monkeypatch: 
 def test_who_changed_it(
     path: str, task: str, part: str, item: str, explained: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """An API request or a task for the same thing explains a change; HA's own migrations only explain disks."""
+    """An API request or a task for the same thing explains a change."""
     writes = [ChangeRequest("root@pam", 10.0, path)] if path else []
     tasks = [RecentTask(task, "101", "root@pam")] if task else []
     there = observer(writes, tasks, monkeypatch)
@@ -256,11 +250,6 @@ def test_a_request_explains_only_the_settings_that_its_log_line_names() -> None:
         ("memory", "cores", False),
         ("scsi1", "unused0", True),
         ("memory", "scsi0", False),
-        ("cdrom", "ide2", True),
-        ("net1", "boot", True),
-        ("memory", "boot", False),
-        ("ostype", "machine", True),
-        ("memory", "machine", False),
         ("memory", "smbios1", False),
     ],
 )

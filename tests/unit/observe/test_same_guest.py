@@ -99,15 +99,6 @@ def listing(*numbers: int) -> Guest:
     return guest("".join(f"<li>{text}</li>" for text in texts))
 
 
-def test_news_do_not_add_up() -> None:
-    """A page whose articles are replaced a few at a time stays the same page."""
-    first = listing(*range(12))
-    before = read_marks(observer(first), [first])["vm:101"]
-    for oldest in (4, 8, 12, 30):
-        later = listing(*range(oldest, oldest + 12))
-        assert found(later, before) == []
-
-
 def test_a_frame_without_its_content_is_another_page() -> None:
     """The shop came back with an empty database."""
     full, empty = listing(*range(6)), listing()

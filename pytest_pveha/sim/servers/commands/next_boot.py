@@ -35,10 +35,10 @@ def _udevadm(call: Invocation) -> Result:
     match call.args:
         case ["test-builtin", "net_id", path] if path.startswith(_CARDS):
             card = path.removeprefix(_CARDS)
-        case ["test-builtin", "net_setup_link", path] | ["info", "--query=property", path] if path.startswith(_CARDS):
+        case ["test-builtin", "net_setup_link", path] if path.startswith(_CARDS):
             return Result(out=f"ID_NET_LINK_FILE={_DEFAULT_LINK}\nID_NET_NAME={path.removeprefix(_CARDS)}\n")
         case _:
-            return Result(1, err="udevadm: only `info`, `net_id` and `net_setup_link` of a card are played here\n")
+            return Result(1, err="udevadm: only `net_id` and `net_setup_link` of a card are played here\n")
     name = call.facts.world.points.ask("card_name", card, call.facts.node, card)
     kind = "ONBOARD" if name.startswith("eno") else "PATH"
     return Result(out=f"ID_NET_NAMING_SCHEME=v257\nID_NET_NAME_MAC=enx360000000202\nID_NET_NAME_{kind}={name}\n")
