@@ -8,6 +8,7 @@ from typing import Any
 from pytest_pveha.faults.safety.objections.codes import CAUSES, Cause
 from pytest_pveha.record.journal import Line
 from pytest_pveha.record.kinds import Foreseen, PlanLine
+from pytest_pveha.selection.targets import ROLE
 
 UNFORESEEABLE = {"no-consent", "site-busy", "not-healed-yet"} | {
     code for code, cause in CAUSES.items() if cause in (Cause.PASSING, Cause.RUN)
@@ -42,6 +43,8 @@ def disagreements(journal: Sequence[Line], verdict: Mapping[str, Any], plan: Seq
         elif not began and row.id not in postponed and refusals - {*row.doubts} - UNFORESEEABLE:
             found.append(f"{row.id} was granted, and refused: {test['reason']}")
         elif not began and (test["verdict"] == "not applicable" or "skipped" in codes):
+            if ROLE.search(row.id.partition("[")[2]):  # the node that got the role had nothing to prove
+                continue
             found.append(f"{row.id} was granted, and skipped: {test['reason']}")
         elif row.predicted and test["verdict"] == "accepted":
             found.append(f"{row.id} was accepted, but the plan said {row}")

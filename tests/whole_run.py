@@ -186,7 +186,8 @@ def outcome_of(done: Ended, place: Place) -> Outcome:
     assert verdict.is_file(), f"the run left no verdict:\n{done.output}"
     journal = read(place.latest / "journal.jsonl")
     judged = json.loads(verdict.read_text())
-    assert disagreements(journal, judged) == [], done.output
+    untrue = disagreements(journal, judged)
+    assert not untrue, untrue
     return Outcome(done.returncode, done.output, place.latest, judged, journal, place.truth)
 
 

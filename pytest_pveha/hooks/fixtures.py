@@ -24,7 +24,7 @@ from pytest_pveha.readiness.check import Check
 from pytest_pveha.run.current import open_run
 from pytest_pveha.run.interlock_check import interlock_check
 from pytest_pveha.run.site_checks import SiteChecks
-from pytest_pveha.scenario import site_guests
+from pytest_pveha.scenario import site_guests, site_nodes
 from pytest_pveha.scenario.claims import Claims
 from pytest_pveha.scenario.guest_homes import Homes, homes_of
 from pytest_pveha.scenario.objectives import Objectives
@@ -290,14 +290,7 @@ def max_workers(site: Site, nodes: Nodes, victim: Node, residents: Guests) -> in
 @pytest.fixture
 def idle(site: Site, minority: Nodes) -> Nodes:
     """``minority``, if its nodes run no HA guest. Otherwise the test does not apply."""
-    manager = site.cluster.manager()
-    if busy := [name for name in minority.names if manager.at_work(name)]:
-        pytest.skip(f"not applicable: HA guests run on {', '.join(busy)}")
-    with_stopped = {service.node for service in manager.services.values()}
-    guarding = [name for name in minority.names if name in manager.lrms and manager.lrms[name].guarded]
-    if held := [name for name in guarding if name in with_stopped]:  # its LRM never releases the lock
-        pytest.skip(f"not applicable: HA guards {', '.join(held)} for guests that are stopped there")
-    return minority
+    return site_nodes.idle(site, minority)
 
 
 # --- promises and people --------------------------------------------------------------------------------------------

@@ -147,3 +147,15 @@ class SiteNodes(Nodes):
     @property
     def _manager(self) -> Manager:
         return self._site.cluster.manager()
+
+
+def idle(site: Site, minority: Nodes) -> Nodes:
+    """Return these nodes if they run no HA guest; otherwise skip the test."""
+    manager = site.cluster.manager()
+    if busy := [name for name in minority.names if manager.at_work(name)]:
+        pytest.skip(f"not applicable: HA guests run on {', '.join(busy)}")
+    with_stopped = {service.node for service in manager.services.values()}
+    guarding = [name for name in minority.names if name in manager.lrms and manager.lrms[name].guarded]
+    if held := [name for name in guarding if name in with_stopped]:  # its LRM never releases the lock
+        pytest.skip(f"not applicable: HA guards {', '.join(held)} for guests that are stopped there")
+    return minority
