@@ -81,7 +81,7 @@ def test_a_guest_that_is_on_its_way_arrives_first() -> None:
 def test_what_a_fault_leaves_behind_is_named() -> None:
     """A node with an old corosync.conf, a full disk, a lost mount and a dead daemon isn't as found, nor are files."""
     defects = ["old-corosync-conf", "full-disk-after-boot", "disk-not-mounted-after-boot", "scheduler-stays-down"]
-    outcome, _ = played(defects=[*defects, "recovered-with-half-the-memory", "storage-left-disabled"])
+    outcome, _ = played(defects=[*defects, "recovered-with-half-the-memory"])
     test = outcome.test("other-1")
     assert test["verdict"] == "rejected", outcome.output
     answers = {line.data["audit"]: line.data for line in outcome.journal if line.kind == "audit"}
@@ -92,10 +92,20 @@ def test_what_a_fault_leaves_behind_is_named() -> None:
         "/srv/dump: mounted → none",
         "pvescheduler.service is no longer running",
         "vm:101: memory differs (4096 → 2048)",
-        "storage.cfg: dir: local differs (none → disable)",
     ):
         assert words in told
         assert words in " ".join([*outcome.verdict["left"]["differences"], *outcome.verdict["left"]["surroundings"]])
+
+
+@pytest.mark.proof
+def test_a_storage_that_is_left_disabled_fails() -> None:
+    """`storage-left-disabled`: the guests run on, and none could fail over."""
+    objectives = {"tiers": {"gold": {"rto": "5 min"}, "silver": {"rto": "8 min"}}, "settle": "5 min"}
+    outcome, _ = played({"objectives": objectives}, defects=["storage-left-disabled"])
+    assert outcome.test("other-1")["verdict"] == "dirty", outcome.output
+    left = outcome.verdict["left"]
+    assert sum(row.endswith("active → not active") for row in left["differences"]) == 3, left
+    assert any(row.endswith("differs (none → disable)") for row in left["surroundings"])
 
 
 @pytest.mark.proof

@@ -10,6 +10,7 @@ if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
     from pytest_pveha.sim.world.model import Guest, Node
     from pytest_pveha.sim.world.replication import Job
+    from pytest_pveha.sim.world.storages import Storage
 
 _TEST = "tests/mutants/test_left_as_found.py"
 _POWER_LOSS = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]"
@@ -106,20 +107,22 @@ def scheduler_stays_down(site: Site) -> None:
 
 
 @defect(
-    "after a node was lost, the first storage is switched off in storage.cfg",
+    "after a node was lost, the shared storage is switched off in storage.cfg, so that no guest can start on it",
     "a failover script disables what it thinks is broken",
     caught_by=_TEST,
-    verdict="accepted",
-    finds="unexplained-change",
+    verdict="dirty",
 )
 def storage_left_disabled(site: Site) -> None:
+    def is_off(storage: Storage) -> bool:
+        return storage.shared and any(node.life for node in site.nodes)
+
     def disabled(text: str | None, node: Node, path: str) -> str | None:
-        if path != "/etc/pve/storage.cfg" or text is None or not any(node.life for node in site.nodes):
-            return text
-        first, _, rest = text.partition("\n")
-        return f"{first}\n\tdisable\n{rest}"
+        for storage in filter(is_off, site.world.storages) if path == "/etc/pve/storage.cfg" else ():
+            text = text and text.replace(f": {storage.name}\n", f": {storage.name}\n\tdisable\n")
+        return text
 
     site.replace("file", disabled)
+    site.replace("storage_active", lambda active, storage, node: active and not is_off(storage))
 
 
 @defect(
