@@ -18,7 +18,7 @@ _PIN: Final = "baseline"
 """The file beside the run folders that names the pinned one."""
 
 
-def choose(site: Path, entries: Sequence[Entry], wanted: str | None) -> Entry | None:
+def choose(site: Path, entries: Sequence[Entry], wanted: str | None, *, destructive: bool = False) -> Entry | None:
     """Return the run to compare with; None if there is none.
 
     Args:
@@ -26,6 +26,7 @@ def choose(site: Path, entries: Sequence[Entry], wanted: str | None) -> Entry | 
         entries: the site's earlier runs, oldest first.
         wanted: ``none``, ``last-accepted``, a run's id, or the name or path of its folder. By default the pinned run,
             or else the last accepted one.
+        destructive: whether the run injects faults. The last accepted run must then have proven one.
 
     Raises:
         UsageError: there is no such run, or its folder was changed.
@@ -35,7 +36,8 @@ def choose(site: Path, entries: Sequence[Entry], wanted: str | None) -> Entry | 
     if wanted is None:
         wanted = pinned(site) or LAST_ACCEPTED
     if wanted == LAST_ACCEPTED:
-        return next((entry for entry in reversed(entries) if entry.is_accepted and entry.samples), None)
+        alike = [entry for entry in entries if entry.samples and (entry.proofs or not destructive)]
+        return next((entry for entry in reversed(alike) if entry.is_accepted), None)
     name = Path(wanted).name
     for entry in entries:
         if name in (entry.folder, entry.past.run):

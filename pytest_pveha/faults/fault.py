@@ -15,7 +15,9 @@ from typing import Any, ClassVar, Final, TypeVar
 from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.extensions import is_named, package_of
 from pytest_pveha.faults.news import News
+from pytest_pveha.handles.bmc import PowerOnly
 from pytest_pveha.handles.shell import ShellLine
+from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import FAULT_KINDS
 from pytest_pveha.inventory.people import Consent
 from pytest_pveha.observe.answer import Answer
@@ -316,7 +318,7 @@ def params(fault: Fault) -> dict[str, Any]:
     return asdict(fault)  # type: ignore[call-overload, no-any-return]
 
 
-def planned(fault: Fault) -> dict[str, Any]:
+def planned(fault: Fault, site: Site | None = None) -> dict[str, Any]:
     """Return the fault's data for the journal's plan line, which suffices to heal and to judge it.
 
     Raises:
@@ -333,12 +335,12 @@ def planned(fault: Fault) -> dict[str, Any]:
         "type": type(fault).__name__,
         "params": params(fault),
         "undo": {"by_hand": fault.undo},
-        "about": about(fault),
+        "about": about(fault, site),
         **({"package": package} if package else {}),
     }
 
 
-def about(fault: Fault) -> dict[str, Any]:
+def about(fault: Fault, site: Site | None = None) -> dict[str, Any]:
     """Return what the judge needs to know about the fault, because it reads only the journal."""
     hit = getattr(fault, fault.hits) if fault.hits else "the site"
     of, reach = [hit] if isinstance(hit, str) else list(hit), fault.reach
@@ -346,7 +348,7 @@ def about(fault: Fault) -> dict[str, Any]:
     nodes = reach.nodes.intersection(of) or reach.nodes  # of others that it may take, only a reset shows that it did
     return AboutFault(
         proves=fault.proves or fault.kind,
-        means=fault.means,
+        means="fence-agent" if fault.means == "bmc" and site and _have_agents(site, nodes) else fault.means,
         of=of,
         down=sorted(reach.guests.down | (frozenset() if reach.act.undone_by else nodes)),
         hung=sorted(reach.guests.hung | (nodes if reach.act.undone_by else frozenset())),
@@ -354,3 +356,8 @@ def about(fault: Fault) -> dict[str, Any]:
         ends_feeding=fault.ends_feeding,
         restores=None if restoring is None else restoring.sid,
     ).to_json()
+
+
+def _have_agents(site: Site, nodes: Iterable[str]) -> bool:
+    """Return whether a fence agent takes the place of the BMC of each of these nodes."""
+    return all(isinstance(site.nodes[name].bmc, PowerOnly) for name in nodes)

@@ -92,7 +92,7 @@ class Progress:
             parts = [self._place(now), f"broken: {broken}" if broken else "", f"{waiting_for}: {saw}"]
             self._change(" | ".join(part for part in parts if part))
         else:
-            self._log(waiting_for, saw, broken)
+            self._log(now, waiting_for, saw, broken)
 
     def count(self, what: str, done: int, of: int) -> None:
         """Show the progress of a step before the first test, unless it takes less than a second."""
@@ -117,8 +117,8 @@ class Progress:
         of = f" of about {self._expected / 60:.0f} min" if self._expected else ""
         self.line(f"  [{elapsed / 60:4.1f} min{of}] {waiting_for}{f': {saw}' if saw else ''}")
 
-    def _log(self, waiting_for: str, saw: str, broken: str) -> None:
-        """Print what is newly broken, and every five minutes what a wait is for."""
+    def _log(self, now: float, waiting_for: str, saw: str, broken: str) -> None:
+        """Print what is newly broken, and every five minutes what a wait is for; if that was said, the time left."""
         self._past_capture(_check_output)
         if broken and broken != self._broken:
             self.line(f"  broken: {broken}")
@@ -126,7 +126,9 @@ class Progress:
             self._broken = broken
             return
         else:
-            self.line(f"  {waiting_for}{f': {saw}' if saw else ''}")
+            text = f"  {waiting_for}{f': {saw}' if saw else ''}"
+            self.line(f"  {self._place(now)}" if text == self._waiting_for else text)
+            self._waiting_for = text
         self._broken, self._printed_at = broken, self._real()
 
     def _place(self, now: float) -> str:

@@ -23,7 +23,7 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.verdict import Verdict
 from pytest_pveha.overview.index import list_site
 from pytest_pveha.planning.preview import Preview, estimate, first_loss_notice, only_plans, with_ceph
-from pytest_pveha.report.words import clean, short
+from pytest_pveha.report.words import clean
 from pytest_pveha.run.current import OPEN_RUN
 from pytest_pveha.run.folder import RunFolder
 from pytest_pveha.run.plan import found_scene
@@ -115,7 +115,7 @@ class RunSession:
         self._interruptions.catch()
         self._warn(inventory)
         try:
-            run_folder.choose_baseline(asked.history)
+            run_folder.choose_baseline(asked.history, destructive=asked.destructive)
             run_folder.approved = preview.approval(asked, tests)
             run.open(asked, run_folder.approval)
         except SiteError as error:
@@ -152,11 +152,11 @@ class RunSession:
         self._progress.line(f"estimate: {expected}")
         if not self._prompt.listens and (notice := first_loss_notice(inventory, asked.history, tests)):
             self._progress.line(f"warning: {notice}", yellow=True)
-        omitted = left_out(inventory, self._selected.scope, ("victim", "minority", "node"))
-        if left_out(inventory, self._selected.scope, ("guest",)):
-            omitted.append("all guests but one of each tier (they take turns)")
-        if omitted:
-            self._progress.line(f"scope {self._selected.scope} leaves out: {short(', '.join(omitted))}")
+        if left_out(inventory, self._selected.scope):
+            self._progress.line(
+                f"scope {self._selected.scope} doesn't repeat every test for every node and guest (guests take turns "
+                "from run to run); --pveha-scope all does"
+            )
 
     def _tell_expired(self, inventory: InventoryFile) -> None:
         for line in expired(inventory, LiveClock().utc().date()):

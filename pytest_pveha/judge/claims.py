@@ -17,6 +17,16 @@ from pytest_pveha.terms.finding import Code, Finding, define, literal
 EVERYBODY: Final = "cluster"
 """The subject of a claim or rule that is about no single guest or node."""
 
+UNMEASURED: Final = (
+    "Look in the test's timeline for gaps in what was observed. Give this machine a path to the nodes and the guests' "
+    "probes that doesn't depend on the part that fails, and repeat the test"
+)
+"""The remedy if a measure or a rule lacks observations."""
+_TOO_CLOSE: Final = (
+    "Repeat the test. If the objective lies within the measured range again, improve the site, or allow more in "
+    "`objectives`"
+)
+
 NOT_WATCHED: Final = define(
     "not-watched",
     "{why}",
@@ -78,7 +88,7 @@ def evaluate(test: TestFacts, claim: ClaimLine) -> ClaimVerdict:
         measured = definition.judge(test, subject, params)
     except Inconclusive as error:
         unknown = code.unknown(f"{named} could not be measured", subject, str(error), measure=measure)
-        return replace(unmeasured, verdict="inconclusive", findings=(unknown,))
+        return replace(unmeasured, verdict="inconclusive", findings=(unknown.advising(UNMEASURED),))
     judged = replace(unmeasured, measured=measured, unit=measured.unit, verdict=compare(measured, op, objective))
     details = "; ".join(filter(None, [definition.remark and definition.remark(test, params), measured.about]))
     if judged.verdict == "accepted":
@@ -94,7 +104,8 @@ def _missed(claim: ClaimVerdict, code: Code, named: str, params: Mapping[str, An
     if claim.verdict != "rejected":  # its middle may look as if it met the objective, or missed it
         headline = f"we can't tell whether the {named} meets its objective"
         statement = f"it is {figures.statement({**row, 'value': None})}"
-        return code.unknown(headline, claim.subject, f"{statement} ({details})" if details else statement, **fields)
+        unknown = code.unknown(headline, claim.subject, f"{statement} ({details})" if details else statement, **fields)
+        return unknown.advising(_TOO_CLOSE)
     shown = {"value": figures.figure(row), "objective": figures.objective(row)}
     if "{subject}" not in code.headline and "{value}" not in code.headline:
         meaning = code.headline and f": {code.headline}"

@@ -40,7 +40,7 @@ def since(comparison: Mapping[str, Any] | None) -> Since | None:
         "worse": f"Worse than {than}: {named}",
         "watch": f"No worse than {than}, but watch what was slower in one event: {named}",
         "better": f"Better than {than}: {named}",
-        "same": f"No worse than {than}",
+        "same": f"No worse than {than}" if shown else f"Not comparable with {than}, which measured other things",
     }[state]
     changes = [words.short(change, _CHANGE) for change in comparison["changes"]]
     told = (

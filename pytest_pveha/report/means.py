@@ -9,6 +9,7 @@ from pytest_pveha.report import words
 
 _SENTENCES: Final = {
     "bmc": "Power was cut at the BMC.",
+    "fence-agent": "Power was cut by a fence agent.",
     "pdu": "Power was cut at the PDU.",
     "bmc+pdu": "Power was cut at BMCs and PDUs.",
     "operator": "An operator pulled the power cables.",

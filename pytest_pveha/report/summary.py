@@ -226,10 +226,11 @@ def _sentence(verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]], na
     if gate == word and not concerned:  # the checks refused only some faults
         ready = "is not ready" if gate == "rejected" else "may not be ready"
         return f"The site {ready} for every fault{_why([text for text, _ in _unready(verdict)])}"
+    which = "the test" if concerned == len(ran) == 1 else f"{concerned} of {_tests(len(ran))}"
     said = {
-        "rejected": f"{concerned} of {_tests(len(ran))} failed",
-        "inconclusive": f"Nothing failed, but {concerned} of {_tests(len(ran))} can't be judged",
-        "invalid": f"Nothing failed, but in {concerned} of {_tests(len(ran))} the fault had no lasting effect",
+        "rejected": f"{words.capital(which)} failed",
+        "inconclusive": f"Nothing failed, but {which} can't be judged",
+        "invalid": f"Nothing failed, but in {which} the fault had no lasting effect",
         "not proven": f"Nothing failed, but {_tests(concerned)} proved nothing",
     }.get(word, word)
     return f"{said}{_why(causes)}"

@@ -29,13 +29,18 @@ class Warned:
 
 
 def warnings(verdict: Mapping[str, Any], names: Mapping[str, str]) -> list[Warned]:
-    """Return the warnings in verdict.json by their codes. What was seen comes before what couldn't be checked."""
+    """Return the warnings in verdict.json by their codes, the most telling first."""
     by_code: dict[str, list[tuple[str, Mapping[str, Any]]]] = {}
     found = [(test["id"], finding) for test in verdict["tests"] for finding in test["findings"]]
-    for test, finding in sorted(found, key=lambda pair: pair[1]["verdict"] != "rejected"):
+    for test, finding in sorted(found, key=lambda pair: _rank(pair[1])):
         if finding["level"] == "warning":
             by_code.setdefault(finding["code"], []).append((test, finding))
     return [_warned(code, same, names) for code, same in by_code.items()]
+
+
+def _rank(finding: Mapping[str, Any]) -> tuple[bool, bool]:
+    """What was seen comes first, then what couldn't be checked, then what the inventory doesn't say."""
+    return finding["code"] == "not-in-inventory", finding["verdict"] != "rejected"
 
 
 def _warned(code: str, same: list[tuple[str, Mapping[str, Any]]], names: Mapping[str, str]) -> Warned:

@@ -185,7 +185,7 @@ class RunFolder:
             "command": " ".join(["pytest", *map(str, self._config.invocation_params.args)]),
         }
 
-    def choose_baseline(self, history: History) -> None:
+    def choose_baseline(self, history: History, *, destructive: bool) -> None:
         """Choose the earlier run to compare this one with.
 
         Raises:
@@ -194,7 +194,7 @@ class RunFolder:
         wanted = self._config.getoption("--pveha-baseline")
         if wanted == NONE and "regression" in (self._config.getoption("--pveha-fail-on") or ()):
             raise UsageError("--pveha-fail-on regression needs an earlier run; leave out --pveha-baseline none")
-        self._baseline = choose(self.root / self._inventory.name, history.entries, wanted)
+        self._baseline = choose(self.root / self._inventory.name, history.entries, wanted, destructive=destructive)
 
     def _compare(self, run: Run, lines: list[Line], verdict: Verdict) -> dict[str, Any] | None:
         """Return the comparison with the baseline; None if there is none, or this run measured nothing."""

@@ -70,4 +70,5 @@ def as_fast(scene: Scene, watch: Watch, objective: float) -> Answer:
 
 
 def _unsure(sid: str, node: str, why: str) -> Finding:
-    return SLOWER.unknown(f"we can't tell whether {sid} is as fast on {node} as before", sid, why, node=node)
+    unknown = SLOWER.unknown(f"we can't tell whether {sid} is as fast on {node} as before", sid, why, node=node)
+    return unknown.advising(f"Repeat the test when {sid} is idle, and no backup or migration is running")

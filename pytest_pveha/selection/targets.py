@@ -129,9 +129,8 @@ def only_ring_switch(inventory: InventoryFile) -> str:
     return alone[0] if len(alone) == 1 else ""
 
 
-def left_out(
-    inventory: InventoryFile, scope: str, kinds: Sequence[str] = ("victim", "minority", "node", "guest")
-) -> list[str]:
-    """Return the targets of these kinds that this scope leaves out, such as ``node pve2``."""
+def left_out(inventory: InventoryFile, scope: str) -> list[str]:
+    """Return the targets that this scope leaves out, such as ``node pve2``."""
+    kinds = ("victim", "minority", "node", "guest")
     every, taken = targets(inventory, "all", ROLES), targets(inventory, scope, ROLES)
     return [f"{name} {target}" for name in kinds for target in every[name] if target not in taken[name]]

@@ -26,6 +26,8 @@ _VERDICTS: Final[Mapping[Level, str]] = {
     "unknown": "inconclusive",
 }
 
+_UNSEEN: Final = "Run “pveha check” to see which node, guest or privilege is out of reach, and repeat the test"
+
 E = TypeVar("E", bound=BaseException)
 
 
@@ -71,6 +73,10 @@ class Finding:
         if self.details:
             return replace(self, details=f"{self.details} ({more})")
         return replace(self, headline=f"{self.headline} ({more})")
+
+    def advising(self, remedy: str) -> Finding:
+        """Return it with that remedy."""
+        return replace(self, remedy=remedy)
 
     def to_json(self) -> dict[str, Any]:
         """Return its object in journals and in verdict.json."""
@@ -151,8 +157,7 @@ class Code:
 
     def unknown(self, headline: str, subject: str = "", details: str = "", /, **fields: Any) -> Finding:
         """Make the finding that we can't tell whether this is wrong. That is a warning if the code is one."""
-        remedy = "Fix what kept us from seeing it, and repeat the test"
-        return Finding(self.name, "unknown", "inconclusive", headline, remedy, subject, fields, details).at(self.level)
+        return Finding(self.name, "unknown", "inconclusive", headline, _UNSEEN, subject, fields, details).at(self.level)
 
 
 CODES: Final[list[Code]] = []

@@ -57,7 +57,7 @@ def test_a_power_loss_through_an_agent_and_sudo_is_accepted() -> None:
         inventory = fenced(here, {name: name for name in ("pve1", "pve2", "pve3")}, sudo=True)
         outcome = power_loss(here, inventory, f"--pveha-signing-key={key}")
         assert outcome.exit_code == 0, outcome.output
-        assert verdict_of(outcome)["verdict"] == "accepted"
+        assert (verdict_of(outcome)["verdict"], verdict_of(outcome)["means"]) == ("accepted", ["fence-agent"])
         assert [line.data["nodes"] for line in outcome.journal if line.kind == "fault.arm"] == [[]]
         assert json.loads((outcome.folder / "environment.json").read_text())["signer"] == "ha@example.org"
         assert (outcome.folder / "MANIFEST.sig").is_file()

@@ -122,7 +122,7 @@ class Session:
         observer, dead_men = self._observer, self._dead_men
         if (why := self._register.stop_asked()) is not None:
             raise StopAsked(f"stopped: {why}; nothing more is broken")
-        plan = {"fault": name, **planned(fault), "trial": trial, "unattended": unattended}
+        plan = {"fault": name, **planned(fault, observer.site), "trial": trial, "unattended": unattended}
         fault.preflight(observer)
         guests = observer.site.cluster.guests()
         self._sentinel.learn(observer.look(), guests)

@@ -13,7 +13,7 @@ from pkgutil import iter_modules
 from typing import Final
 
 from pytest_pveha.errors import Inconclusive
-from pytest_pveha.judge.claims import EVERYBODY, ClaimVerdict
+from pytest_pveha.judge.claims import EVERYBODY, UNMEASURED, ClaimVerdict
 from pytest_pveha.judge.measured import counted
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.rules.rule import REGISTERED, NoSubject, Rule
@@ -54,9 +54,8 @@ def _judged_by(name: str, test: TestFacts) -> list[ClaimVerdict]:
     except NoSubject:
         return []
     except Inconclusive as error:
-        results.append(
-            _result(name, code.unknown(f"we can't rule out {name.replace('_', ' ')}", EVERYBODY, str(error)))
-        )
+        unknown = code.unknown(f"we can't rule out {name.replace('_', ' ')}", EVERYBODY, str(error))
+        results.append(_result(name, unknown.advising(UNMEASURED)))
     return results or [ClaimVerdict(name, EVERYBODY, counted(0, 0), "count", "none", 0, "accepted")]
 
 

@@ -9,6 +9,7 @@ from typing import Final
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge import scene
+from pytest_pveha.judge.claims import UNMEASURED
 from pytest_pveha.judge.guest_history import touches
 from pytest_pveha.judge.measures.slowness import FEW, judge_answer_slowdown
 from pytest_pveha.judge.measures.writes import judge_write_slowdown, judge_write_stall
@@ -59,7 +60,7 @@ WRITES_SLOWER: Final = define(
 
 @rule(
     "we can't tell whether a guest that no fault was aimed at was harmed",
-    "Fix what kept us from seeing it, and repeat the test",
+    UNMEASURED,
     since=3,
     level="unknown",
     rank=6,

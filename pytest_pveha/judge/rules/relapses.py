@@ -7,6 +7,7 @@ from typing import Final
 
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge import scene
+from pytest_pveha.judge.claims import UNMEASURED
 from pytest_pveha.judge.guest_history import touches
 from pytest_pveha.judge.intervals import Span
 from pytest_pveha.judge.records import SECOND, FaultRecord, TestFacts
@@ -43,7 +44,7 @@ DOWN_AGAIN: Final = define(
 
 @rule(
     "we can't tell whether a guest or node failed again after its recovery",
-    "Fix what kept us from seeing it, and repeat the test",
+    UNMEASURED,
     since=3,
     level="unknown",
     rank=2,

@@ -58,6 +58,15 @@ def test_the_last_accepted_run_that_measured_something(tmp_path: Path) -> None:
         choose(site, entries, "r9")
 
 
+def test_a_run_with_faults_is_not_compared_with_a_readiness_run(tmp_path: Path) -> None:
+    """That one measures only the latency of links."""
+    broke, looked = runs(tmp_path, "accepted", "accepted")
+    looked = replace(looked, proofs=())
+    assert choose(tmp_path, [broke, looked], None) == looked
+    assert choose(tmp_path, [broke, looked], None, destructive=True) == broke
+    assert choose(tmp_path, [looked], None, destructive=True) is None
+
+
 def test_runs_after_the_baseline_do_not_show_what_is_usual(tmp_path: Path) -> None:
     """Nor do those that weren't accepted."""
     entries = runs(tmp_path, "accepted", "rejected", "accepted", "accepted")

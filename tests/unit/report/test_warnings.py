@@ -23,3 +23,14 @@ def test_the_latest_warning_about_a_subject_is_shown_with_its_own_remedy():
     warned = summed_up(code("vm:101", node="pve1"), code("vm:101", node="pve2"))
     assert (warned.texts, warned.remedy) == (("vm:101 is slow on pve2",), "Look at pve2")
     assert warned.tests == ("test_0", "test_1")
+
+
+def test_what_the_inventory_does_not_say_comes_last():
+    code = Code("slow", "it is slow", "Look", "warning")
+    found = [
+        UNDECLARED(what="the links", keys="links"),
+        code.unknown("we can't tell"),
+        Code("old", "", "", "warning")(),
+    ]
+    tests = [{"id": "test", "findings": [one.to_json() for one in found]}]
+    assert [warned.code for warned in warnings({"tests": tests}, {})] == ["old", "slow", "not-in-inventory"]
