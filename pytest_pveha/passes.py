@@ -105,6 +105,16 @@ def no_pass() -> Iterator[None]:
             _thread.latest = outer
 
 
+@contextmanager
+def awaiting_answers() -> Iterator[None]:
+    """While open, the thread sleeps only until answers have come. That keeps its pass, as waiting for a reply does."""
+    before, _thread.open, _thread.latest = (_thread.open, _thread.latest), None, None
+    try:
+        yield
+    finally:
+        _thread.open, _thread.latest = before
+
+
 def once_per_pass(question: Hashable, ask: Callable[[], T]) -> T:
     """Return what ``ask`` returns, or what it returned for that question in the open pass. Don't modify it.
 

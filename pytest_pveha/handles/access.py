@@ -1,7 +1,7 @@
 """Privileges of our API token, by path of the API's access control.
 
 Source: pve-access-control 9.1.1 (RPCEnvironment.pm, AccessControl.pm). A role on a deeper path replaces the roles from
-above, so each path needs its own query.
+above, so a path says nothing certain about those below it.
 """
 
 from __future__ import annotations
@@ -10,7 +10,9 @@ from collections.abc import Iterable
 from typing import TypeAlias
 
 from pytest_pveha.clock import Deadline
-from pytest_pveha.handles.json_reply import an_object
+from pytest_pveha.handles.json_reply import JsonObject, an_object
+from pytest_pveha.passes import in_parallel
+from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.wire.pve_api import PveApi
 
 Right: TypeAlias = tuple[str, str]
@@ -27,7 +29,30 @@ def privileges(api: PveApi, path: str, deadline: Deadline | None = None) -> dict
     PVE lists only privileges that the token has. A query of the whole tree would omit paths without any privilege.
     """
     reply = an_object(api.get("/access/permissions", deadline=deadline, path=path).value, "GET /access/permissions")
-    rights = reply.part(path)
+    return _held(reply.part(path))
+
+
+def privileges_on(api: PveApi, paths: Iterable[str], listed: Iterable[str]) -> dict[str, dict[str, bool]]:
+    """Return the token's ``privileges`` on each path, without a request for each guest.
+
+    The whole tree has every path with a role or a pool of its own, unless the token has no privilege there. It has one
+    on each guest that the API lists to it. So such a guest that the tree omits has what /vms passes on.
+
+    Args:
+        listed: the guests that the API lists to our token, by service id.
+    """
+    wanted, guests = sorted(set(paths)), {f"/vms/{GuestId.of(sid).number}" for sid in listed}
+    known: dict[str, dict[str, bool]] = {}
+    if len(guests.intersection(wanted)) > 1:
+        tree = an_object(api.get("/access/permissions").value, "GET /access/permissions")
+        known = {path: _held(rights) for path, rights in tree.parts()}
+        if (above := known.get("/vms")) and all(above.values()):
+            known = dict.fromkeys(guests, above) | known
+    known |= in_parallel([path for path in wanted if path not in known], lambda path: privileges(api, path))
+    return {path: known[path] for path in wanted}
+
+
+def _held(rights: JsonObject) -> dict[str, bool]:
     return {name: rights.truth(name) for name in rights.values if rights.values[name] is not None}
 
 

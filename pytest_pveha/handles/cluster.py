@@ -19,6 +19,7 @@ from pytest_pveha.handles.guest_devices import Hardware, hardware
 from pytest_pveha.handles.ha_rules import avoids, unknown
 from pytest_pveha.handles.json_reply import JsonObject, an_object, kind, once, some_rows
 from pytest_pveha.handles.node import Node
+from pytest_pveha.passes import in_parallel, once_per_pass
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.wire.pve_api import PveApi, Reply, api_path
 
@@ -133,6 +134,10 @@ class Manager:
     def having(self, sids: Iterable[str]) -> Counter[str]:
         """Return how many of these services each node has, without nodes that have none."""
         return Counter(self.services[sid].node for sid in sids if sid in self.services)
+
+    def homes(self, sids: Iterable[str]) -> dict[str, str]:
+        """Return the node of each of these guests that is an HA service."""
+        return {sid: self.services[sid].node for sid in sids if sid in self.services}
 
     def at_work(self, node: str) -> list[str]:
         """Return the services on that node, without stopped ones, which may stay there.
@@ -648,8 +653,10 @@ class Cluster:
         Asks once per guest, each time with a new deadline, because there may be a thousand guests.
         """
         identities = {}
-        for sid, guest in guests.items():
-            config = self._object(_guest_path(sid, guest.node, "config"), deadline())
+        configs = in_parallel(
+            guests, lambda sid: self._object(_guest_path(sid, guests[sid].node, "config"), deadline())
+        )
+        for sid, config in configs.items():
             for key in config.values:
                 pattern = _MAC if key.startswith("net") else _UUID if key == "smbios1" else None
                 if pattern is not None and (match := pattern.search(config.word(key))):
@@ -688,8 +695,16 @@ class Cluster:
 
     def hardware(self, sid: str, node: str, deadline: Deadline | None = None) -> Hardware:
         """Return the disks, media and devices of a guest whose configuration is on that node."""
-        config = self._object(_guest_path(sid, node, "config"), deadline)
-        return hardware(config.texts(without=("lxc", "pending")), config.pairs("lxc"))
+
+        def read() -> Hardware:
+            config = self._object(_guest_path(sid, node, "config"), deadline)
+            return hardware(config.texts(without=("lxc", "pending")), config.pairs("lxc"))
+
+        return once_per_pass((self, hardware, sid, node), read)
+
+    def hardware_of(self, homes: Mapping[str, str]) -> dict[str, Hardware]:
+        """Return the ``hardware`` of each of these guests, given with its node."""
+        return in_parallel(homes, lambda sid: self.hardware(sid, homes[sid]))
 
     def pending(self, sid: str, node: str, deadline: Deadline | None = None) -> tuple[str, ...]:
         """Return the settings of a guest that its next start changes or deletes (pve-guest-common, GuestHelpers.pm)."""
@@ -699,6 +714,10 @@ class Cluster:
     def privileges(self, path: str, deadline: Deadline | None = None) -> dict[str, bool]:
         """Return our token's privileges on that path, each with whether it also holds on the paths below."""
         return access.privileges(self._api, path, deadline)
+
+    def privileges_on(self, paths: Iterable[str], listed: Iterable[str]) -> dict[str, dict[str, bool]]:
+        """Return the ``privileges`` on each of these paths. ``listed`` are the ids from ``guests``."""
+        return access.privileges_on(self._api, paths, listed)
 
     def versions(self, deadline: Deadline, node: str) -> str:
         """Return the node's pve-manager version."""

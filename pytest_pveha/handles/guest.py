@@ -7,7 +7,7 @@ from dataclasses import KW_ONLY, dataclass, field
 from types import MappingProxyType
 from typing import TypeVar
 
-from pytest_pveha.errors import Unnamed
+from pytest_pveha.errors import SiteError, Unnamed
 from pytest_pveha.handles.application import Host, Page
 from pytest_pveha.handles.node import Node
 from pytest_pveha.passes import in_parallel
@@ -133,6 +133,26 @@ class Nodes:
     def each(self, ask: Callable[[Node], T]) -> dict[str, T]:
         """Return each node's answer by its name. In a pass all are asked at the same time; see ``in_parallel``."""
         return in_parallel(self._members, lambda name: ask(self._members[name]), at_once=len(self))
+
+    def tried(self, ask: Callable[[Node], T]) -> dict[str, T | SiteError]:
+        """Return what ``each`` does, with the error in place of an answer that a node didn't give."""
+
+        def attempt(node: Node) -> T | SiteError:
+            try:
+                return ask(node)
+            except SiteError as error:
+                return error
+
+        return self.each(attempt)
+
+    def answering(self, ask: Callable[[Node], T]) -> dict[str, T]:
+        """Return what ``each`` does, without the nodes that gave no answer."""
+        return {name: answer for name, answer in self.tried(ask).items() if not isinstance(answer, SiteError)}
+
+    def named(self, names: Iterable[str]) -> Nodes:
+        """Return only the nodes with these names."""
+        wanted = frozenset(names)
+        return Nodes(node for node in self if node.name in wanted)
 
     def only(self, *members: Node) -> Nodes:
         """Return only those of these nodes."""

@@ -10,8 +10,10 @@ from dataclasses import dataclass
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.handles.node import Node
-from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.handles.shell import quote
+from pytest_pveha.handles.shell_reading import good
 
+_LINE = re.compile(r"/(qemu-server|lxc)/([0-9]+)\.conf:(.*)")
 _SECTION = re.compile(r"\[(?:special:)?(.+)\]")
 _DRIVE = re.compile(r"((?:scsi|virtio|sata|ide|mp|unused)\d+|efidisk0|tpmstate0|rootfs|vmstate): *([^,\s]+)(.*)")
 _CLOUD_INIT = re.compile(r"[^:]+:(?:\d+/)?vm-\d+-cloudinit(?:\.\w+)?")
@@ -42,15 +44,27 @@ class Volume:
         return self.key + (where if self.section else "")
 
 
-def volumes(node: Node, sid: str, deadline: Deadline | None = None) -> list[Volume]:
-    """Return every volume of a guest whose configuration is on that node. Empty CD drives are left out."""
-    kind, number = GuestId.of(sid)
-    folder = "qemu-server" if kind == "vm" else "lxc"
-    return parse(node.command(deadline, "cat", f"/etc/pve/nodes/{node.name}/{folder}/{number}.conf"))
+def files(node: Node, deadline: Deadline | None = None) -> dict[str, str]:
+    """Return the text of the configuration file of each guest on that node, by service id."""
+    folder = f"/etc/pve/nodes/{node.name}"
+    line = quote("grep", "-ra", "--include=*.conf", "--exclude-dir=priv", "", folder)
+    result = node.ssh.run(line, deadline=deadline, reads=True)
+    if result.exit_status != 1:  # the node has no guest
+        good(node.name, line, result)
+    lines: dict[str, list[str]] = {}
+    for row in result.stdout.decode(errors="replace").split("\n"):
+        if named := _LINE.match(row.removeprefix(folder)):
+            lines.setdefault(f"{'ct' if named[1] == 'lxc' else 'vm'}:{named[2]}", []).append(named[3])
+    return {sid: "\n".join(text) for sid, text in lines.items()}
+
+
+def has_pending(text: str) -> bool:
+    """Return whether a configuration file has a section of pending changes, ``[PENDING]`` or ``[pve:pending]``."""
+    return "pending]" in text.lower()
 
 
 def parse(text: str) -> list[Volume]:
-    """Return every volume in the text of a configuration file."""
+    """Return every volume in the text of a configuration file. Empty CD drives are left out."""
     section, named = "", []
     for line in text.splitlines():
         if header := _SECTION.fullmatch(line.strip()):

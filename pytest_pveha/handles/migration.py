@@ -6,12 +6,14 @@ Source: pve-cluster, SSHInfo.pm and pvecm.pm (mtunnel); the option ``migration``
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.cluster import Cluster
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.shell import ending_by, piped, quote
+from pytest_pveha.handles.shell import ShellLine, ending_by, piped, quote
+from pytest_pveha.wire.ssh import CommandResult
 
 CONNECTS = "5"
 """Seconds that a node may take to accept a connection."""
@@ -53,20 +55,31 @@ def known_by_file(node: Node, deadline: Deadline | None = None) -> bool:
     return result.exit_status == 0
 
 
-def refused(node: Node, other: str, at: str, deadline: Deadline | None = None, *, by_file: bool) -> str:
-    """Return why that node can't log in to the other as a migration does, or can't send full packets; empty if it can.
+def refusals(node: Node, ways: Mapping[str, tuple[str, bool]]) -> dict[str, str]:
+    """Return for each other node why this one can't log in there and send full packets; empty if it can.
 
     Changes nothing. A VM's migration reads the first line that the login prints (pve-guest-common 6.0.2, PVE/Tunnel.pm,
     fork_ssh_tunnel), so a greeting makes it fail. Where a switch port accepts only smaller packets than the cards send,
     the login itself may still work: OpenSSH's packets fit into 2000 bytes, not into 1500 (seen with 9.2).
+
+    Args:
+        ways: each other node → its address, and whether it is ``known_by_file``.
     """
+    lines = [_login(other, at, by_file=by_file) for other, (at, by_file) in ways.items()]
+    return dict(zip(ways, map(_refused, node.run_each(lines) if lines else ()), strict=True))
+
+
+def _login(other: str, at: str, *, by_file: bool) -> ShellLine:
     options = ["BatchMode=yes", f"ConnectTimeout={CONNECTS}", "UpdateHostKeys=no", f"HostKeyAlias={other}"]
     if by_file:
         options += [f"UserKnownHostsFile={_keys(other)}", "GlobalKnownHostsFile=none"]
     words = [word for option in options for word in ("-o", option)]
     sent = quote("head", "-c", BULK, "/dev/zero")
     taken = quote("timeout", HANGS, "ssh", "-e", "none", *words, f"root@{at}", "wc", "-c")
-    result = node.ssh.run(piped(sent, taken), deadline=deadline)
+    return piped(sent, taken)
+
+
+def _refused(result: CommandResult) -> str:
     if result.exit_status == 0:
         answer = result.stdout.decode(errors="replace").strip()
         if answer != BULK and answer.endswith(BULK):

@@ -10,14 +10,23 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from pytest_pveha.clock import SECOND, Clock, Deadline, Instant, seconds_left
+from pytest_pveha.clock import READ, SECOND, Clock, Deadline, Instant, seconds_left
 from pytest_pveha.errors import ProtocolError, SiteError
 from pytest_pveha.handles.bmc import Bmc
 from pytest_pveha.handles.disk import Disk
 from pytest_pveha.handles.pdu import Pdu
 from pytest_pveha.handles.rack_operator import RackOperator
 from pytest_pveha.handles.shell import ShellLine, all_of, quote
-from pytest_pveha.handles.shell_reading import Answers, Reading, good, in_one_session, parted, printed
+from pytest_pveha.handles.shell_reading import (
+    Answers,
+    Reading,
+    good,
+    in_one_session,
+    one_by_one,
+    parted,
+    printed,
+    results,
+)
 from pytest_pveha.handles.units import Units
 from pytest_pveha.wire.ssh import CommandResult, Ssh
 
@@ -397,6 +406,11 @@ class Node:
         line = in_one_session([reading.line(share) for reading in readings])
         result = self.ssh.run(line, deadline=deadline, reads=True)
         return Answers(self.name, dict(zip(readings, parted(self.name, result, len(readings)), strict=True)))
+
+    def run_each(self, lines: list[ShellLine], seconds: float = READ) -> list[CommandResult]:
+        """Run lines that change nothing in one request, and return the result of each. Each may take ``seconds``."""
+        result = self.ssh.run(one_by_one(lines), deadline=self._clock.deadline(seconds * len(lines)))
+        return results(self.name, result, len(lines))
 
     def command(self, deadline: Deadline | None = None, *words: str) -> str:
         """Return the output of a command that only reads; ProtocolError if it fails or isn't installed."""

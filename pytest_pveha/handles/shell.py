@@ -33,6 +33,11 @@ def each_of(*lines: ShellLine) -> ShellLine:
     return ShellLine("; ".join(lines))
 
 
+def with_ending(line: ShellLine, mark: ShellLine) -> ShellLine:
+    """Run the line, then the ``echo`` command ``mark`` twice: with the line's status, and to standard error."""
+    return ShellLine(f"{line}; {mark} $?; {mark} >&2")
+
+
 def whatever_comes(line: ShellLine) -> ShellLine:
     """Silence the line's errors and ignore its status."""
     return ShellLine(f"{line} 2>/dev/null || true")
@@ -43,4 +48,15 @@ def ending_by(deadline: Deadline | None) -> tuple[str, str]:
     return "timeout", str(math.ceil(seconds_left(deadline)) + 1)
 
 
-__all__ = ["ShellLine", "all_of", "each_of", "ending_by", "into", "one_of", "piped", "quote", "whatever_comes"]
+__all__ = [
+    "ShellLine",
+    "all_of",
+    "each_of",
+    "ending_by",
+    "into",
+    "one_of",
+    "piped",
+    "quote",
+    "whatever_comes",
+    "with_ending",
+]

@@ -11,13 +11,15 @@ from dataclasses import dataclass, replace
 from typing import Any, Generic, TypeVar
 
 from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles.shell import ShellLine, all_of, each_of, one_of, quote, whatever_comes
+from pytest_pveha.handles.shell import ShellLine, all_of, each_of, one_of, quote, whatever_comes, with_ending
 from pytest_pveha.wire import redaction
 from pytest_pveha.wire.ssh import CommandResult
 
 _GOOD, _FAILED = quote("echo", "pveha", "", "answered"), quote("echo", "pveha", "", "failed")
 _END = re.compile(rb"pveha  (answered|failed)\n")
 """The marks that end each answer. `ps` shows them in our command, too, but with the empty word in quotes."""
+_MARK = quote("echo", "pveha", "", "ended")
+_ENDED = re.compile(rb"pveha  ended ([0-9]{1,3})\n")
 
 T = TypeVar("T")
 
@@ -81,15 +83,36 @@ def in_one_session(lines: list[ShellLine]) -> ShellLine:
     return each_of(*(one_of(all_of(line, _GOOD), _FAILED) for line in lines))
 
 
+def one_by_one(lines: list[ShellLine]) -> ShellLine:
+    """Return a line that runs all these lines. ``results`` gives each its own status, output and errors."""
+    return each_of(*(with_ending(line, _MARK) for line in lines))
+
+
+def results(node: str, result: CommandResult, count: int) -> list[CommandResult]:
+    """Return the result of each line of ``one_by_one``. They share their moments."""
+    *parts, rest = _ENDED.split(result.stdout)
+    errors = result.stderr.split(b"pveha  ended\n")
+    if len(parts) != 2 * count or rest or len(errors) != count + 1:
+        raise _mixed(node, result, count)
+    return [
+        replace(result, stdout=output, exit_status=int(status), stderr=error)
+        for output, status, error in zip(parts[::2], parts[1::2], errors[:-1], strict=True)
+    ]
+
+
+def _mixed(node: str, result: CommandResult, count: int) -> ProtocolError:
+    output = result.stdout.decode(errors="replace") + result.stderr.decode(errors="replace")
+    return ProtocolError(
+        f"node {node}: can't separate the answers to {count} commands in one session, so none counts; "
+        f"type there: sh -c 'echo yes'. It said: {redaction.scrub(output).strip()[-200:]}"
+    )
+
+
 def parted(node: str, result: CommandResult, count: int) -> list[CommandResult]:
     """Return each line's own output, with 0 or 1 as its status. Moments and standard error are shared."""
     *parts, rest = _END.split(result.stdout)
     if len(parts) != 2 * count or rest:
-        output = result.stdout.decode(errors="replace") + result.stderr.decode(errors="replace")
-        raise ProtocolError(
-            f"node {node}: can't separate the answers to {count} commands in one session, so none counts; "
-            f"type there: sh -c 'echo yes'. It said: {redaction.scrub(output).strip()[-200:]}"
-        )
+        raise _mixed(node, result, count)
     return [
         replace(result, stdout=output, exit_status=0 if end == b"answered" else 1)
         for output, end in zip(parts[::2], parts[1::2], strict=True)

@@ -38,6 +38,11 @@ def identity(node: Node, deadline: Deadline | None = None) -> str:
     return _identity(node, log, deadline)
 
 
+def running(node: Node, deadline: Deadline | None = None) -> str:
+    """Return the ``identity`` by the command of ``running_and_wanted``, which a pass sends once for both."""
+    return _identity(node, node.ask_all(deadline, _LOG, _SETTINGS).of(_LOG), deadline)
+
+
 def running_and_wanted(node: Node, deadline: Deadline | None = None) -> tuple[str, str]:
     """Return the ``identity``, and the driver that watchdog-mux should load if there is no /dev/watchdog yet."""
     answers = node.ask_all(deadline, _LOG, _SETTINGS)

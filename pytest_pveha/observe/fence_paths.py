@@ -22,6 +22,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.identity import compared, in_band
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.passes import awaiting_answers
 from pytest_pveha.record.kinds import PathLine
 
 AGAIN = 0.25
@@ -124,7 +125,8 @@ class _Survey:
         try:
             while any(self._turns.left(name) for name in self._site.nodes.names):
                 self._observer.tell("asking every BMC from every other node", f"{len(self.asked)} paths")
-                self._clock.sleep(LOOK)
+                with awaiting_answers():
+                    self._clock.sleep(LOOK)
         except BaseException:
             self._stop.set()  # each task ends after its present question
             raise

@@ -17,7 +17,9 @@ from uuid import UUID
 from pytest_pveha.clock import READ
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.bmc import PowerOnly, sockets
+from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import BmcIdentity, Node
+from pytest_pveha.handles.shell import quote
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.reachable import answering
@@ -28,6 +30,13 @@ BMC = 20.0
 _MAC = re.compile(r"^MAC Address\s*:\s*([0-9A-Fa-f:]{17})\s*$", re.MULTILINE)
 _GUID = re.compile(r"^System GUID\s*:\s*([0-9A-Fa-f-]{32,36})\s*$", re.MULTILINE)
 """ipmitool (1.8.19) prints it without dashes if it is no UUID of any version."""
+_IN_BAND = {
+    "mac": (("ipmitool", "lan", "print"), _MAC),
+    "guid": (("ipmitool", "mc", "guid"), _GUID),
+    "uuid": (("cat", "/sys/class/dmi/id/product_uuid"), re.compile(r"^([0-9A-Fa-f-]{36})\s*$")),
+    "serial": (("cat", "/sys/class/dmi/id/product_serial"), re.compile(r"^\s*(\S(?:.{0,98}\S)?)\s*$")),
+}
+"""How a node reads each part of its board's identity."""
 _CHANNELS = range(1, 12)
 """IPMI channels that may be a LAN."""
 _UUID, _SERIAL = "system UUID", "serial number"
@@ -144,11 +153,11 @@ def _shared(observer: Observer, node: Node, bmc: Mapping[str, str], matches: Ite
     """Return the kinds that another node matches as well, with its name: cloned boards, or one board under two
     names."""
     shared: dict[str, str] = {}
-    for other in observer.site.nodes:
-        if other.name == node.name or not matches:
-            continue
-        board = {} if _is_dead(observer, other) else in_band(observer, other)
-        for what, _, _, same in _compared(bmc, other.bmc_identity, board):
+    others = observer.site.nodes - {node} if matches else Nodes(())
+    dead = {other.name for other in others if _is_dead(observer, other)}
+    boards = others.each(lambda other: {} if other.name in dead else in_band(observer, other))
+    for other in others:
+        for what, _, _, same in _compared(bmc, other.bmc_identity, boards[other.name]):
             if same and what in matches:
                 shared.setdefault(what, other.name)
     return shared
@@ -176,20 +185,16 @@ def _at_the_same_address(observer: Observer, node: Node) -> Node | None:
 
 def in_band(observer: Observer, node: Node) -> dict[str, str]:
     """Read the board's identity on the node itself. What cannot be read is missing."""
-    board = {}
-    for key, words, pattern in (
-        ("mac", ("ipmitool", "lan", "print"), _MAC),
-        ("guid", ("ipmitool", "mc", "guid"), _GUID),
-        ("uuid", ("cat", "/sys/class/dmi/id/product_uuid"), re.compile(r"^([0-9A-Fa-f-]{36})\s*$")),
-        ("serial", ("cat", "/sys/class/dmi/id/product_serial"), re.compile(r"^\s*(\S(?:.{0,98}\S)?)\s*$")),
-    ):
-        try:
-            text = node.command(observer.site.clock.deadline(READ), *words)
-        except SiteError:
-            continue
-        if match := pattern.search(text):
-            board[key] = match[1]
-    return board
+    lines = [quote("timeout", round(READ) - 1, *words) for words, _ in _IN_BAND.values()]
+    try:
+        results = node.run_each(lines)
+    except SiteError:
+        return {}
+    return {
+        key: match[1]
+        for (key, (_, pattern)), result in zip(_IN_BAND.items(), results, strict=True)
+        if result.exit_status == 0 and (match := pattern.search(result.stdout.decode(errors="replace")))
+    }
 
 
 def _reached(observer: Observer, node: Node, bmc: Mapping[str, str], seen: dict[str, str]) -> dict[str, str]:

@@ -307,11 +307,11 @@ def links_down(observer: Observer, nodes: Nodes, to: Nodes | None = None) -> lis
     site = observer.site
     named = {number: name for name, number in site.cluster.node_ids().items()}
     down = []
-    for node in nodes:
-        for link, peers in corosync.links(node).items():
+    for node, links in nodes.each(corosync.links).items():
+        for link, peers in links.items():
             lost = [named.get(peer, f"node {peer}") for peer, up in sorted(peers.items()) if not up]
             if lost := [name for name in lost if to is None or name in to.names]:
-                down.append(f"link {link} of {node.name} to {', '.join(lost)}")
+                down.append(f"link {link} of {node} to {', '.join(lost)}")
     return down
 
 

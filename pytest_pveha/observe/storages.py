@@ -11,6 +11,7 @@ from pytest_pveha.handles.storages import HOLDS_GUESTS
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.passes import in_parallel
 from pytest_pveha.record.kinds import Seen
 from pytest_pveha.terms.guest_id import GuestId
 
@@ -23,17 +24,18 @@ def at_hand(observer: Observer, nodes: Iterable[str]) -> dict[str, list[str] | N
 
     A node may boot without one of them: a mount that needs a key, a thin pool that needs a repair.
     """
-    by_node: dict[str, list[str] | None] = {}
-    for name in nodes if observer.site.cluster.proxmox else ():
+    site = observer.site
+
+    def active_on(name: str) -> list[str] | None:
         try:
-            statuses = observer.site.storages.found(name, observer.site.clock.deadline(PATIENT))
+            statuses = site.storages.found(name, site.clock.deadline(PATIENT))
         except SiteError:
-            by_node[name] = None
-        else:
-            by_node[name] = sorted(
-                storage for storage, status in statuses.items() if status.active and status.content & HOLDS_GUESTS
-            )
-    return by_node
+            return None
+        return sorted(
+            storage for storage, status in statuses.items() if status.active and status.content & HOLDS_GUESTS
+        )
+
+    return in_parallel(nodes if site.cluster.proxmox else (), active_on)
 
 
 @expectation(

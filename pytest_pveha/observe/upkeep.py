@@ -174,15 +174,19 @@ def same_version(nodes: Nodes) -> Condition:
     def ask(observer: Observer) -> Answer:
         site = observer.site
         versions: dict[str, str] = {}
-        for node in nodes:
-            try:
-                version = site.cluster.versions(site.clock.deadline(READ), node.name)
-                kernel = node.command(site.clock.deadline(READ), "uname", "-r").strip()
-            except SiteError as error:
-                return cant_tell(str(error))
+        asked = nodes.tried(
+            lambda node: (
+                site.cluster.versions(site.clock.deadline(READ), node.name),
+                node.command(None, "uname", "-r"),
+            )
+        )
+        for name, answer in asked.items():
+            if isinstance(answer, SiteError):
+                return cant_tell(str(answer))
+            version, kernel = answer[0], answer[1].strip()
             if not version or not kernel:
-                return cant_tell(f"{node.name} names no version")
-            versions[node.name] = f"{version}, kernel {kernel}"
+                return cant_tell(f"{name} names no version")
+            versions[name] = f"{version}, kernel {kernel}"
         return _same(versions)
 
     return Condition("every node has the same version", ask)

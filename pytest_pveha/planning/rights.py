@@ -57,8 +57,7 @@ def _line(what: str, site: Site, needed: Callable[[], Iterable[Right]], *, block
 
 
 def _needed(site: Site, needed: frozenset[Right]) -> Answer:
-    paths = sorted({path for path, _ in needed})
-    held = {path: site.cluster.privileges(path) for path in paths}
+    held = site.cluster.privileges_on((path for path, _ in needed), site.cluster.guests())
     if missing := lacking(held, needed):
         return no(missing)
     return yes(", ".join(sorted({privilege.partition("|")[0] for _, privilege in needed})) or "nothing is needed")
@@ -82,10 +81,8 @@ def _always(site: Site) -> Iterator[Right]:
 
 def _hardware(site: Site) -> Iterator[Right]:
     rows = site.cluster.guests()
-    for sid in site.guests.sids:
-        if sid not in rows:  # the answer before reports it
-            continue
-        hardware = site.cluster.hardware(sid, rows[sid].node)
+    homes = {sid: rows[sid].node for sid in site.guests.sids if sid in rows}  # the answer before reports the others
+    for hardware in site.cluster.hardware_of(homes).values():
         for storage in {drive.storage for drive in hardware.drives if drive.storage}:
             yield f"/storage/{storage}", _SEES_STORAGE
         for kind, name in hardware.mapped:

@@ -14,6 +14,7 @@ from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.observe.answer import Answer, cant_tell, no, together, yes
 from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.passes import Pass, one_pass
 from pytest_pveha.readiness.check import PARTS, REGISTERED, Ask, Check
 from pytest_pveha.terms.finding import Finding, define, in_words
 from pytest_pveha.terms.levels import Levels
@@ -50,8 +51,10 @@ class RepeatedChecks:
         """Code, subject and level of those findings."""
         site = observer.site
         checks = [check for part, there in PARTS.items() if there(site) for check in REGISTERED[part].values()]
+        looking = Pass(site.clock)
         for check in (check for check in checks if check.again):
-            found = levels.of(_found(check, ask(check.ask_again or check.ask, observer)))
+            with looking.open():
+                found = levels.of(_found(check, ask(check.ask_again or check.ask, observer)))
             if check.blocks or all(one.level in _TOLERATED for one in found):
                 self._checks.append(check)
                 found += levels.of(_found(check, ask(check.ask_last, observer))) if check.ask_last else []
@@ -118,7 +121,8 @@ class RepeatedChecks:
         answers: dict[Check, list[Finding]] = {}
 
         def settled(check: Check, observer: Observer) -> Answer:
-            found = answers[check] = self._new(_found(check, ask(questions[check], observer)))
+            with one_pass(observer.site.clock):  # a new one for each question: the site is still settling
+                found = answers[check] = self._new(_found(check, ask(questions[check], observer)))
             waits = any(one.counts for one in found) or (found and not for_warnings.expired())
             return no(in_words(found)) if waits else yes("")
 

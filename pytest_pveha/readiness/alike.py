@@ -44,7 +44,7 @@ def _watchdogs(observer: Observer, nodes: Nodes) -> Answer:
     site = observer.site
     if not site.cluster.proxmox:
         return not_there()
-    found = {node.name: watchdog.running_and_wanted(node) for node in nodes}
+    found = nodes.each(watchdog.running_and_wanted)
     wrong = [
         _watchdogs.code(name, f"it is configured for {wanted}", driver=wanted)
         for name, (runs, wanted) in found.items()
@@ -77,15 +77,14 @@ def _alike(observer: Observer, may: Places) -> Answer:
     view = observer.look()
     if view.manager is None:
         return view.unseen()
-    able = {name: site.cluster.processor(name)[1] for name in site.nodes.names}
+    able = site.nodes.each(lambda node: site.cluster.processor(node.name)[1])
     wrong = []
-    for sid in sorted({*site.guests.sids} & view.manager.services.keys()):
-        home = view.manager.services[sid].node
-        if home in able:
-            used = able[home] & site.cluster.hardware(sid, home).inherited
-            for name in sorted(may.get(sid, able.keys()) & able.keys()):
-                if lacking := sorted(used - able[name]):
-                    wrong.append((sid, f"{name} lacks features of {home} ({', '.join(lacking)})"))
+    homes = {sid: home for sid, home in view.manager.homes(sorted(site.guests.sids)).items() if home in able}
+    for sid, hardware in site.cluster.hardware_of(homes).items():
+        used = able[homes[sid]] & hardware.inherited
+        for name in sorted(may.get(sid, able.keys()) & able.keys()):
+            if lacking := sorted(used - able[name]):
+                wrong.append((sid, f"{name} lacks features of {homes[sid]} ({', '.join(lacking)})"))
     return unless(by_subject(_processors.code, wrong), yes("no HA guest uses CPU features that another node lacks"))
 
 

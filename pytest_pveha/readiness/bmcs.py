@@ -23,10 +23,6 @@ def bmcs_respond(observer: Observer, nodes: Nodes) -> Answer:
     bmcs = {node.name: node.bmc for node in nodes if node.bmc is not None}
     if not bmcs:
         return Answer("not_there", "the inventory names no BMC")
-    silent = []
-    for name, bmc in bmcs.items():
-        try:
-            bmc.power_state(observer.site.clock.deadline(BMC))
-        except SiteError as error:
-            silent.append(bmcs_respond.code(name, str(error)))
+    states = nodes.named(bmcs).tried(lambda node: bmcs[node.name].power_state(observer.site.clock.deadline(BMC)))
+    silent = [bmcs_respond.code(name, str(state)) for name, state in states.items() if isinstance(state, SiteError)]
     return unless([*silent, *without_dead_man(observer, nodes)], yes(f"the BMCs of {', '.join(bmcs)} respond"))

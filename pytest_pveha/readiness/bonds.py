@@ -7,7 +7,6 @@ No check here is a blocker: a site that lacks something of it may still be teste
 
 from __future__ import annotations
 
-from pytest_pveha.errors import SiteError
 from pytest_pveha.handles import bonds, corosync
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.observe.answer import Answer, cant_tell, unless, wrong, yes
@@ -44,24 +43,20 @@ SINGLE = define(
 def _lost_links(observer: Observer) -> Answer:
     """Each bond monitors its links, and all its members have a link."""
     lost, unmonitored, single, there = [], [], [], []
-    for node in observer.site.nodes:
-        try:
-            node_bonds = bonds.bonds(node)
-        except SiteError as error:
-            return cant_tell(str(error))
+    for node, node_bonds in observer.site.nodes.each(bonds.bonds).items():
         for bond in node_bonds:
-            there.append(f"{node.name}: {bond.name} ({', '.join(member.name for member in bond.members)})")
+            there.append(f"{node}: {bond.name} ({', '.join(member.name for member in bond.members)})")
             if not bond.watched:
-                unmonitored.append((node.name, f"the MII and ARP intervals of {bond.name} are 0"))
+                unmonitored.append((node, f"the MII and ARP intervals of {bond.name} are 0"))
             if not bond.partner:
-                lost.append((node.name, f"{bond.name} uses LACP, but the switch doesn't respond"))
+                lost.append((node, f"{bond.name} uses LACP, but the switch doesn't respond"))
             lost += [
-                (node.name, f"{member.name} of {bond.name} has {why}")
+                (node, f"{member.name} of {bond.name} has {why}")
                 for member in bond.members
                 if (why := bond.idle(member))
             ]
             if len(bond.members) < 2:
-                single.append((node.name, bond.name))
+                single.append((node, bond.name))
     found = by_subject(_lost_links.code, lost) + by_subject(UNMONITORED, unmonitored) + by_subject(SINGLE, single)
     return unless(found, yes("; ".join(there) or "no node has a bond"))
 
@@ -80,27 +75,23 @@ def _partners(observer: Observer, nodes: Nodes) -> Answer:
     ring = corosync.ring(observer.site.cluster)
     limit = ring.token + ring.consensus
     late, negotiated, others = [], [], []
-    for node in nodes:
-        try:
-            node_bonds = bonds.bonds(node)
-        except SiteError as error:
-            return cant_tell(str(error))
+    for node, node_bonds in nodes.each(bonds.bonds).items():
         for bond in node_bonds:
             noticed = bonds.NOTICED.get(bond.rate)
             if not bond.lacp:
-                others.append(f"{node.name}: {bond.name}")
+                others.append(f"{node}: {bond.name}")
             elif noticed is None:
-                return cant_tell(f"{node.name}: {bond.name} asks at rate {bond.rate!r}, which we do not know")
+                return cant_tell(f"{node}: {bond.name} asks at rate {bond.rate!r}, which we do not know")
             elif noticed >= limit:
                 late.append(
                     (
-                        node.name,
+                        node,
                         f"{bond.name} (rate {bond.rate}) needs {noticed:g} s, but corosync drops a node after "
                         f"{limit:.1f} s, and a node without quorum resets itself after {FENCED:g} s",
                     )
                 )
             else:
-                negotiated.append(f"{node.name}: {bond.name}")
+                negotiated.append(f"{node}: {bond.name}")
     if late:
         return wrong(*by_subject(_partners.code, late))
     if not negotiated:

@@ -62,12 +62,11 @@ def comes_back(observer: Observer, nodes: Nodes) -> Answer:
     if not site.cluster.proxmox:
         return not_there()
     wrong = []
-    for node in nodes:
-        other_network, lost = boot.pending(node)
+    for name, (other_network, lost) in nodes.each(boot.pending).items():
         if other_network:
-            wrong.append(comes_back.code(node.name, f"{boot.NETWORK}.new is pending"))
+            wrong.append(comes_back.code(name, f"{boot.NETWORK}.new is pending"))
         if lost:
-            wrong.append(MISSING_DISK(node.name, mounts=list(lost)))
+            wrong.append(MISSING_DISK(name, mounts=list(lost)))
     return unless(wrong, yes("no network change is pending, and no disk is missing"))
 
 
@@ -82,7 +81,8 @@ def _of_each_node(
     site = observer.site
     if not site.cluster.proxmox:
         return not_there()
-    return unless((found for node in nodes for found in ask(node, site.clock.deadline(patience))), yes(otherwise))
+    found = nodes.each(lambda node: list(ask(node, site.clock.deadline(patience))))
+    return unless((finding for findings in found.values() for finding in findings), yes(otherwise))
 
 
 @check_of_nodes(

@@ -108,16 +108,17 @@ def _cluster_is_named(observer: Observer) -> Answer:
 )
 def _themselves(observer: Observer) -> Answer:
     """An address may lead to another machine by now: reassigned, forwarded elsewhere, or a clone."""
-    others: list[str] = []
-    machines: dict[str, list[str]] = {}
-    for node in observer.site.nodes:
-        calls_itself = node.host_name()
-        if calls_itself.lower() != node.name.lower():
-            others.append(f"at the SSH address of {node.name} is a machine that calls itself {calls_itself[:60]}")
-            continue
-        machines.setdefault(node.machine_id(), []).append(node.name)
+    nodes = observer.site.nodes
+    others = [
+        f"at the SSH address of {name} is a machine that calls itself {calls_itself[:60]}"
+        for name, calls_itself in nodes.each(lambda node: node.host_name()).items()
+        if calls_itself.lower() != name.lower()
+    ]
     if others:  # the intended nodes didn't answer
         return cant_tell("; ".join(others))
+    machines: dict[str, list[str]] = {}
+    for name, machine in nodes.each(lambda node: node.machine_id()).items():
+        machines.setdefault(machine, []).append(name)
     cloned = [CLONED(nodes=names) for names in machines.values() if len(names) > 1]
     return unless(cloned, yes("each has its own name and machine id"))
 
@@ -137,11 +138,10 @@ def _own_names(observer: Observer, nodes: Nodes) -> Answer:
     if not site.cluster.proxmox:
         return not_there()
     lost = []
-    for node in nodes:
-        addresses = node.named_at()
+    for name, addresses in nodes.each(lambda node: node.named_at()).items():
         if all(ip_address(address).is_loopback for address in addresses):
             resolved = ", ".join(sorted(addresses)) or "nothing"
-            lost.append(_own_names.code(node.name, f"its name resolves to {resolved}, so pve-cluster wouldn't start"))
+            lost.append(_own_names.code(name, f"its name resolves to {resolved}, so pve-cluster wouldn't start"))
     return unless(lost, yes("each resolves its own name to an address that others reach"))
 
 
@@ -160,10 +160,9 @@ def _quorate(observer: Observer) -> Answer:
     whole = quorum_whole().ask(observer)
     if whole.verdict != "yes":
         return whole
-    for node in site.nodes:
-        votes = corosync.quorum(node).device
+    for name, votes in site.nodes.each(lambda node: corosync.quorum(node).device).items():
         if votes == 0 or (votes is None and site.layout.device):
-            return wrong(NO_VOTE(node=node.name))
+            return wrong(NO_VOTE(node=name))
     return whole
 
 
@@ -315,9 +314,10 @@ def _processes(observer: Observer) -> Answer:
     if not view.whole:
         return view.unseen()
     where: dict[str, list[str]] = {}
-    for node in observer.site.nodes:
-        for sid in observer.processes(node).ages:
-            where.setdefault(sid, []).append(node.name)
+    for name, processes in observer.site.nodes.each(lambda node: node.processes()).items():
+        observer.note_processes(observer.site.nodes[name], processes)
+        for sid in processes.ages:
+            where.setdefault(sid, []).append(name)
     twice = [_processes.code(guest=sid, nodes=nodes) for sid, nodes in sorted(where.items()) if len(nodes) > 1]
     lost = [NOT_RUNNING(sid) for sid in observer.site.guests.sids if sid not in where]
     return unless([*twice, *lost], yes(f"{len(where)} guests, each on one node"))
@@ -342,11 +342,10 @@ def _daemons(observer: Observer) -> Answer:
     off: list[str] = []
     lost: list[tuple[str, str]] = []
     wanted = (*_DAEMONS, *(["corosync-qdevice"] if site.layout.device else []))
-    for node in site.nodes:
-        idle = node.units.inactive(wanted)
-        off += [f"{unit} on {node.name}" for unit in idle]
-        missed = node.units.lost_at_boot(wanted)
-        lost += [(node.name, f"{unit} is {word}") for unit, word in missed.items() if unit not in idle]
+    states = site.nodes.each(lambda node: (node.units.inactive(wanted), node.units.lost_at_boot(wanted)))
+    for name, (idle, missed) in states.items():
+        off += [f"{unit} on {name}" for unit in idle]
+        lost += [(name, f"{unit} is {word}") for unit, word in missed.items() if unit not in idle]
     found = [*([_daemons.code("", ", ".join(off))] if off else []), *by_subject(NOT_ENABLED, lost)]
     return unless(found, yes(f"{', '.join(wanted)} run on every node, and are enabled"))
 
@@ -365,11 +364,8 @@ def _daemons(observer: Observer) -> Answer:
 def _room(observer: Observer) -> Answer:
     """Corosync writes each new membership to disk, and exits if it can't (exec/main.c, corosync_ring_id_store). Nodes
     with full disks run until one node is lost, and then lose quorum together."""
-    site = observer.site
-    full = []
-    for node in site.nodes:
-        if (free := node.disk.room(_STATE)) < ROOM:
-            full.append(f"{node.name} has {free / 2**20:.0f} MiB left")
+    rooms = observer.site.nodes.each(lambda node: node.disk.room(_STATE))
+    full = [f"{name} has {free / 2**20:.0f} MiB left" for name, free in rooms.items() if free < ROOM]
     return no("; ".join(full)) if full else yes(f"each has at least {ROOM / 2**20:g} MiB free")
 
 
@@ -442,10 +438,9 @@ def _times(observer: Observer, nodes: Nodes) -> Answer:
     ring = corosync.ring(site.cluster)
     wanted = (ring.token, ring.consensus)
     other = []
-    for node in nodes:
-        runs = corosync.times(node)
+    for name, runs in nodes.each(corosync.times).items():
         if any(abs(is_ - want) > MILLISECOND for is_, want in zip(runs, wanted, strict=True)):
-            other.append(f"{node.name} runs with token {runs[0]:g} s, consensus {runs[1]:g} s")
+            other.append(f"{name} runs with token {runs[0]:g} s, consensus {runs[1]:g} s")
     if other:
         return no(f"the configuration says {wanted[0]:g} s and {wanted[1]:g} s: {'; '.join(other)}")
     return yes(f"token {wanted[0]:g} s, consensus {wanted[1]:g} s on every node")
@@ -521,13 +516,12 @@ def brought_home(observer: Observer) -> Answer:
 )
 def _clocks(observer: Observer) -> Answer:
     off, unsure = [], []
-    for node in observer.site.nodes:
-        offset = node.clock_offset()
+    for name, offset in observer.site.nodes.each(lambda node: node.clock_offset()).items():
         # a difference beyond the error of measurement is real
         if abs(offset.offset) - offset.error > CLOCK:
-            off.append(f"{node.name} differs by {abs(offset.offset) - offset.error:.1f} s")
+            off.append(f"{name} differs by {abs(offset.offset) - offset.error:.1f} s")
         elif offset.error > CLOCK:
-            unsure.append(f"{node.name} took {2 * offset.error:.1f} s to respond")
+            unsure.append(f"{name} took {2 * offset.error:.1f} s to respond")
     if off or unsure:
         return no("; ".join(off)) if off else cant_tell("; ".join(unsure))
     return yes(f"within {CLOCK:g} s of ours")

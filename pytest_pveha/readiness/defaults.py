@@ -74,7 +74,7 @@ def softdog(observer: Observer) -> Answer:
     site = observer.site
     if not site.cluster.proxmox:
         return not_there()
-    drivers = {node.name: watchdog.identity(node) for node in site.nodes}
+    drivers = site.nodes.each(watchdog.running)
     if soft := [name for name, driver in drivers.items() if driver == watchdog.SOFTWARE]:
         return wrong(softdog.code(nodes=soft))
     return yes("; ".join(f"{name}: {driver}" for name, driver in drivers.items()))

@@ -44,6 +44,10 @@ def _needs(observer: Observer, nodes: Nodes, may: Places) -> Answer:
     if view.manager is None:
         return view.unseen()
 
+    homes = view.manager.homes(site.guests.sids)
+    needed_by = site.cluster.hardware_of(homes)
+    nodes.answering(guest_process.links)  # all at once, into the pass
+
     @cache
     def links(name: str) -> dict[str, bool]:
         return guest_process.links(site.nodes[name])
@@ -109,18 +113,19 @@ def _needs(observer: Observer, nodes: Nodes, may: Places) -> Answer:
     wrong: list[tuple[str, str]] = []
     untold: list[Finding] = []
     hooked: list[str] = []
+    there = frozenset(site.nodes.names)
     for guest in site.guests:
         service = view.manager.services.get(guest.sid)
         if service is None:
             continue
-        hardware = site.cluster.hardware(guest.sid, service.node)
+        hardware = needed_by[guest.sid]
         untold += [
             NO_RIGHT(guest.sid, what=f"{kind} mapping {mapping}", privilege="Mapping.Audit")
             for kind, mapping in sorted(hardware.mapped)
             if mapping not in mapped(kind)
         ]
         hooked += [f"{needed.path} of {guest.sid}" for needed in hardware.paths if needed.by_hook]
-        allowed = may.get(guest.sid, frozenset(site.nodes.names)) & frozenset(site.nodes.names)
+        allowed = may.get(guest.sid, there) & there
         wrong += [
             (guest.sid, f"it keeps data in {folder.path} ({folder.setting}), on a disk of {service.node}")
             for folder in used(hardware, service.node)

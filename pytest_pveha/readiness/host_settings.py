@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator
 from functools import cache
 
-from pytest_pveha.handles import huge_pages, ring_cards
+from pytest_pveha.handles import guest_volumes, huge_pages, ring_cards
 from pytest_pveha.handles.cluster import GuestRow
 from pytest_pveha.handles.huge_pages import LARGE, SMALL
 from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.passes import in_parallel
 from pytest_pveha.readiness.check import check
 from pytest_pveha.readiness.placed import Places, wherever_allowed
 from pytest_pveha.terms.finding import Finding, define
@@ -54,25 +55,30 @@ def pages_and_mtu(observer: Observer) -> Answer:
     """
     site = observer.site
     guests = _started(observer)
-    needs = {guest: site.cluster.hardware(guest.sid, guest.node) for guest in guests}
+    needs = site.cluster.hardware_of({guest.sid: guest.node for guest in guests})
 
     @cache
     def free_pages(node: str, size: int) -> int | None:
         return huge_pages.free_pages(site.nodes[node], size)
 
     @cache
-    def wiring(node: str) -> ring_cards.Wiring:
-        return ring_cards.wiring(site.nodes[node])
+    def wiring() -> dict[str, ring_cards.Wiring]:
+        return site.nodes.each(ring_cards.wiring)
+
+    @cache
+    def mtu_of(node: str, bridge: str) -> int | None:
+        return wiring()[node].mtu(bridge)
 
     def ask(may: Places) -> Answer:
         findings: list[Finding] = []
         inherited: dict[str, dict[str, int]] = {}
-        for guest, hardware in needs.items():
+        for guest in guests:
+            hardware = needs[guest.sid]
             nodes = [name for name in site.nodes.names if name == guest.node or name in may.get(guest.sid, [name])]
             findings += _pages(guest, hardware.huge_pages, nodes, free_pages)
             for bridge, mtu in sorted(hardware.mtus):
                 # the check "needs" finds a bridge that is missing
-                mtus = {name: there for name in nodes if (there := wiring(name).mtu(bridge))}
+                mtus = {name: there for name in nodes if (there := mtu_of(name, bridge))}
                 if small := [name for name, there in mtus.items() if there < mtu]:
                     findings.append(SMALL_MTU(guest.sid, _listed(mtus), nodes=small, bridge=bridge, mtu=mtu))
                 elif not mtu and len(set(mtus.values())) > 1:
@@ -114,11 +120,16 @@ def _pages(
 )
 def pending_changes(observer: Observer) -> Answer:
     """A start applies them (qemu-server 9.2.6, QemuServer.pm, vm_start_nolock; pve-container 6.1.10, LXC.pm)."""
-    cluster = observer.site.cluster
-    pending = {row.sid: cluster.pending(row.sid, row.node) for row in _started(observer)}
+    site, homes = observer.site, {row.sid: row.node for row in _started(observer)}
+    # one command for each node saves a request for each guest
+    files = site.nodes.named(homes.values()).answering(guest_volumes.files)
+    settled = {sid for texts in files.values() for sid, text in texts.items() if not guest_volumes.has_pending(text)}
+    pending = in_parallel(
+        (sid for sid in homes if sid not in settled), lambda sid: site.cluster.pending(sid, homes[sid])
+    )
     return unless(
         (pending_changes.code(sid, settings=list(settings)) for sid, settings in pending.items() if settings),
-        yes(f"{len(pending)} HA guests run as they are configured"),
+        yes(f"{len(homes)} HA guests run as they are configured"),
     )
 
 

@@ -5,9 +5,10 @@ Its finding refuses every fault: HA may recover a guest on any node, and it coul
 
 from __future__ import annotations
 
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.errors import ProtocolError, SiteError
 from pytest_pveha.handles import migration
 from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check_of_nodes
@@ -33,17 +34,28 @@ def ways(observer: Observer, nodes: Nodes) -> Answer:
         return not_there()
     known = site.cluster.addresses()
     over = migration.network(site.cluster)
+    addresses: dict[str, str] = {}
     wrong = []
-    for other in site.nodes:
-        try:
-            at = migration.address(other, over) if over else known.get(other.name)
-        except ProtocolError as error:
-            wrong.append(str(error))
-            continue
-        if at is None:
-            return cant_tell(f"the cluster doesn't list an address of {other.name}")
-        by_file = migration.known_by_file(other)
-        for node in (site.nodes if other.name in nodes else nodes) - {other}:
-            if why := migration.refused(node, other.name, at, by_file=by_file):
-                wrong.append(f"{node.name} to {other.name} ({at}): {why}")
+    for name, at in site.nodes.tried(
+        lambda node: migration.address(node, over) if over else known.get(node.name)
+    ).items():
+        if isinstance(at, ProtocolError):
+            wrong.append(str(at))
+        elif at is None or isinstance(at, SiteError):
+            return cant_tell(str(at or f"the cluster doesn't list an address of {name}"))
+        else:
+            addresses[name] = at
+    by_file = site.nodes.named(addresses).each(migration.known_by_file)
+
+    def ask(node: Node) -> dict[str, str]:
+        others = [other for other in addresses if other != node.name and (node in nodes or other in nodes)]
+        return migration.refusals(node, {other: (addresses[other], by_file[other]) for other in others})
+
+    refusals = site.nodes.each(ask)
+    wrong += [
+        f"{name} to {other} ({at}): {why}"
+        for other, at in addresses.items()
+        for name in refusals
+        if (why := refusals[name].get(other))
+    ]
     return no("; ".join(wrong)) if wrong else yes(f"each of {len(site.nodes)} nodes can log in to each other")

@@ -62,14 +62,13 @@ def corosync_redundancy(observer: Observer) -> Answer:
         return cant_tell(f"corosync's configuration has no address of {', '.join(unlisted)}")
     if (count := min(map(len, rings.values()))) == 1:
         return wrong(corosync_redundancy.code())
-    wired = {node.name: wiring(node) for node in site.nodes}
+    wired = site.nodes.each(wiring)
     findings = [ONE_NIC(name, nic=nic) for name in wired if (nic := wired[name].only_card(rings[name]))]
     declared = [over for network, over in layout.switches.items() if network.startswith("corosync") and over]
     named = {switch for over in declared for switch in over} if len(declared) >= count else set()
-    seen = {
-        node.name: _switches(observer, node, [wired[node.name].cards_at(address) for address in rings[node.name]])
-        for node in site.nodes
-    }
+    seen = site.nodes.each(
+        lambda node: _switches(observer, node, [wired[node.name].cards_at(address) for address in rings[node.name]])
+    )
     if len(named) == 1:
         findings.append(ONE_SWITCH(min(named), "by the inventory"))
     else:
@@ -107,10 +106,11 @@ def corosync_dedicated(observer: Observer) -> Answer:
 
     shared: dict[tuple[str, ...], dict[str, frozenset[str]]] = {}
     hidden = []
+    wirings = site.nodes.each(wiring)
+    carried = site.nodes.each(lambda node: list(traffic(node, wirings[node.name])))
     for node in site.nodes:
-        wired = wiring(node)
+        wired, others = wirings[node.name], carried[node.name]
         nics = wired.cards_at("".join(rings[node.name][preferred : preferred + 1]))
-        others = list(traffic(node, wired))
         if kinds := tuple(dict.fromkeys(kind for kind, cards in others if cards & nics)):
             shared.setdefault(kinds, {})[node.name] = nics
         elif not nics or not all(cards for _, cards in others):
@@ -135,13 +135,12 @@ def corosync_bond_mode(observer: Observer) -> Answer:
     rings, code = _rings(observer), corosync_bond_mode.code
     used: dict[tuple[str, str], list[str]] = {}
     hidden = []
-    for node in observer.site.nodes:
-        wired = wiring(node)
-        links = [wired.addresses.get(address, "") for address in rings[node.name]]
+    for name, wired in observer.site.nodes.each(wiring).items():
+        links = [wired.addresses.get(address, "") for address in rings[name]]
         for bond in {bond for link in links for bond in wired.bonds(link).items()}:
-            used.setdefault(bond, []).append(node.name)
+            used.setdefault(bond, []).append(name)
         if not links or not all(map(wired.cards, links)):
-            hidden.append(node.name)
+            hidden.append(name)
     findings = [
         code(bond, mode=mode, nodes=nodes)
         if mode in ADVISED_AGAINST
@@ -170,8 +169,9 @@ def bond_switches(observer: Observer) -> Answer:
     alone: dict[tuple[str, str, str], list[str]] = {}
     bare: dict[str, list[str]] = {}
     unknown, apart = set[str](), set[str]()
+    wirings = site.nodes.each(wiring)
     for node in site.nodes:
-        wired = wiring(node)
+        wired = wirings[node.name]
         bonded = bonds.bonds_among(node.name, {name: wired.kind(name) for name in wired.links})
         for bridge in () if bonded else wired.cards_alone():
             bare.setdefault(bridge, []).append(node.name)

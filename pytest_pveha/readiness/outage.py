@@ -32,7 +32,7 @@ def after_outage(nodes: Nodes) -> Check:
 
     def ask(observer: Observer) -> Answer:
         clock = observer.site.clock
-        policies = {node.name: node.bmc.after_outage(clock.deadline(BMC)) if node.bmc else None for node in nodes}
+        policies = nodes.each(lambda node: node.bmc.after_outage(clock.deadline(BMC)) if node.bmc else None)
         found = [STAYS_OFF(name) for name, word in policies.items() if word == "off"]
         if unknown := [name for name, word in policies.items() if word is None]:
             found.append(POLICY_UNKNOWN(nodes=unknown))

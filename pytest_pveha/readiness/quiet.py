@@ -44,9 +44,10 @@ def quiet(tested: float, began: float) -> Check:
         if not site.cluster.proxmox:
             return not_there()
         found = []
-        for node in site.nodes:
-            ahead = node.clock_offset(deadline(_PATIENCE)).offset
-            lines = whole_journal(node, since + ahead, deadline(_PATIENCE), _MUX)
+        offsets = site.nodes.each(lambda node: node.clock_offset(deadline(_PATIENCE)).offset)
+        logs = site.nodes.each(lambda node: whole_journal(node, since + offsets[node.name], deadline(_PATIENCE), _MUX))
+        for name, lines in logs.items():
+            ahead = offsets[name]
             fired = [
                 line
                 for line in lines
@@ -57,7 +58,7 @@ def quiet(tested: float, began: float) -> Check:
                 last = (expired or fired)[-1]
                 more = f", and {len(fired) - 1} more lines" if fired[1:] else ""
                 details = f"at {moment(last.at - ahead)}: {last.text[:80]}{more}"
-                found.append((FIRED if expired else NEARLY)(node.name, details))
+                found.append((FIRED if expired else NEARLY)(name, details))
         return unless(found, yes(f"none has fired, or nearly did, since {moment(since)}"))
 
     return Check.of(FIRED, "Watchdog history", "No watchdog has fired, or nearly did, between test runs", ask)

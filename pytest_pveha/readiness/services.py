@@ -15,6 +15,7 @@ from pytest_pveha.handles.cluster import GuestRow
 from pytest_pveha.handles.storages import HOLDS_GUESTS, ISCSI
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, yes
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.passes import in_parallel
 from pytest_pveha.readiness.check import check
 
 
@@ -126,10 +127,13 @@ def _storages(observer: Observer, *, holding_guests: bool = False) -> Iterator[N
 def _of_nodes(observer: Observer) -> Iterator[NeededService]:
     """Yield the nodes' name servers, time servers and file servers, once for each set of them."""
     sets: dict[tuple[str, tuple[str, ...]], None] = {}
-    for node in observer.site.nodes:
-        sets["the name server", services.name_servers(node)] = None
-        sets["the time server", services.time_servers(node)] = None
-        for target, address in services.file_servers(node).items():
+    asked = observer.site.nodes.each(
+        lambda node: (services.name_servers(node), services.time_servers(node), services.file_servers(node))
+    )
+    for names, time, files in asked.values():
+        sets["the name server", names] = None
+        sets["the time server", time] = None
+        for target, address in files.items():
             sets[f"the server of the mount {target}", (address,)] = None
     yield from (NeededService(name, addresses) for name, addresses in sets if addresses)
 
@@ -143,9 +147,11 @@ def _locate(observer: Observer, needed: list[NeededService]) -> Places:
         return places
     online = site.cluster.membership().online
     guests = {sid: guest for sid, guest in site.cluster.guests().items() if online.get(guest.node)}
-    known = {address: sid for sid, guest in guests.items() for address in site.cluster.guest_addresses(sid, guest.node)}
+    configured = in_parallel(guests, lambda sid: site.cluster.guest_addresses(sid, guests[sid].node))
+    known = {address: sid for sid, addresses in configured.items() for address in addresses}
+    heard = site.nodes.each(lambda node: {address: services.neighbours(node, address) for address in sorted(wanted)})
     for address in wanted:
-        macs = {mac for node in site.nodes for mac in services.neighbours(node, address)}
+        macs = {mac for neighbours in heard.values() for mac in neighbours[address]}
         if owner := next((known[name] for name in (address, *sorted(macs)) if name in known), ""):
             places.inside[address] = owner
         elif macs or services.is_public(address):
@@ -159,15 +165,13 @@ def _locate(observer: Observer, needed: list[NeededService]) -> Places:
 
 def _reported(observer: Observer, guests: Mapping[str, GuestRow]) -> tuple[dict[str, str], list[str]]:
     """Return the guest of each address that running guests report, and the guests that report none."""
-    said: dict[str, str] = {}
-    silent = []
-    for sid, guest in guests.items():
-        if guest.template:
-            continue
+
+    def ask(sid: str) -> frozenset[str]:
         try:
-            addresses = observer.site.cluster.reported_addresses(sid, guest.node)
+            return observer.site.cluster.reported_addresses(sid, guests[sid].node)
         except SiteError:
-            addresses = frozenset()
-        said |= dict.fromkeys(addresses, sid)
-        silent += [] if addresses else [sid]
-    return said, silent
+            return frozenset()
+
+    reported = in_parallel((sid for sid, guest in guests.items() if not guest.template), ask)
+    said = {address: sid for sid, addresses in reported.items() for address in addresses}
+    return said, [sid for sid, addresses in reported.items() if not addresses]

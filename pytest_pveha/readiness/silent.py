@@ -6,7 +6,6 @@ from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 
 from pytest_pveha.errors import AuthRefused, SiteError, Unreachable
-from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import one_pass
 
@@ -18,15 +17,8 @@ def each_node_asked(observer: Observer) -> Iterator[Mapping[str, str | SiteError
     While open, questions over SSH to nodes that didn't answer, or refused us, fail at once with the same error. An sshd
     that sees repeated logins with a wrong key blocks us for minutes (PerSourcePenalties).
     """
-
-    def ask(node: Node) -> str | SiteError:
-        try:
-            return node.boot_id()
-        except SiteError as error:
-            return error
-
     with one_pass(observer.site.clock), ExitStack() as stack:
-        answers = observer.site.nodes.each(ask)
+        answers = observer.site.nodes.tried(lambda node: node.boot_id())
         for node in observer.site.nodes:
             answer = answers[node.name]
             if isinstance(answer, Unreachable | AuthRefused):

@@ -7,7 +7,7 @@ writes. A test couldn't heal either. The other checks find problems that faults 
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import partial
 
@@ -16,7 +16,7 @@ from pytest_pveha.handles import access, storages
 from pytest_pveha.handles.cluster import Manager
 from pytest_pveha.handles.guest_devices import Drive
 from pytest_pveha.handles.replication import Job, Status
-from pytest_pveha.handles.storages import HOLDS_GUESTS, Defined, Found
+from pytest_pveha.handles.storages import HOLDS_GUESTS, Defined
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, unless, wrong, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.replication import worst_lag
@@ -79,12 +79,12 @@ def _disks(observer: Observer, manager: Manager, may: Places) -> Answer:
     untold: dict[tuple[str, str], Finding] = {}
     shared: list[_Shared] = []
     there = frozenset(site.nodes.names)
+    needs = site.cluster.hardware_of(manager.homes(site.guests.sids))
     for guest in site.guests:
         service = manager.services.get(guest.sid)
         if service is None:
             continue
-        nodes = may.get(guest.sid, there) & there
-        hardware = site.cluster.hardware(guest.sid, service.node)
+        nodes, hardware = may.get(guest.sid, there) & there, needs[guest.sid]
         tied += [(guest.sid, f"it has a device of {service.node} ({device})") for device in hardware.devices]
         for drive in hardware.drives:
             if drive.shared:
@@ -135,7 +135,8 @@ def _not_everywhere(observer: Observer, disks: list[_Shared]) -> Iterator[tuple[
     HA starts a guest on any node that its rules allow, without checking storages (pve-ha-manager 5.2, Manager.pm).
     """
     site, deadline = observer.site, observer.site.clock.deadline
-    states: dict[str, Mapping[str, Found]] = {}
+    asked = {node for disk in disks if not disk.storage.disabled for node in disk.nodes if disk.storage.on(node)}
+    states = site.nodes.named(asked).each(lambda node: site.storages.found(node.name, deadline(PATIENT)))
     there: dict[tuple[str, str, str], frozenset[str]] = {}
     for disk in disks:
         name = disk.storage.name
@@ -146,8 +147,6 @@ def _not_everywhere(observer: Observer, disks: list[_Shared]) -> Iterator[tuple[
             if not disk.storage.on(node):
                 yield disk.sid, f"{disk.what} {name}, which {node}, where HA may start it, doesn't have"
                 continue
-            if node not in states:
-                states[node] = site.storages.found(node, deadline(PATIENT))
             if (state := states[node].get(name)) is None or not state.active:
                 yield disk.sid, f"{disk.what} {name}, which is not active on {node}, where HA may start it"
                 continue
@@ -303,8 +302,8 @@ def room(observer: Observer) -> Answer:
         return not_there()
     defined = site.storages.defined()
     fullest: dict[str, float] = {}
-    for node in site.nodes.names:
-        for name, state in site.storages.found(node, deadline(PATIENT)).items():
+    for node, states in site.nodes.each(lambda node: site.storages.found(node.name, deadline(PATIENT))).items():
+        for name, state in states.items():
             # a volume group is full when all of it is allocated, which doesn't hurt its guests
             if state.total and state.content & KEEPS and name in defined and defined[name].type != "lvm":
                 where = name if defined[name].shared else f"{name} of {node}"
@@ -333,11 +332,9 @@ def pools_whole(observer: Observer) -> Answer:
     local = [storage for storage in defined if storage.type == "zfspool"]
     if defined and not local:
         return yes("no storage is on ZFS")
-    health: dict[tuple[str, str], str] = {}
-    for node in site.nodes.names:
-        if any(storage.on(node) for storage in local):
-            pools = site.storages.pools(node)
-            health |= {(node, name): word for name, word in pools.items()}
+    having = site.nodes.named(node for node in site.nodes.names if any(storage.on(node) for storage in local))
+    pools = having.each(lambda node: site.storages.pools(node.name))
+    health = {(node, name): word for node in pools for name, word in pools[node].items()}
     if not health:
         return cant_tell("no ZFS pool is listed, or our token sees no storage (Datastore.Audit)")
     hurt = [(node, f"{pool} is {word}") for (node, pool), word in health.items() if word != "ONLINE"]

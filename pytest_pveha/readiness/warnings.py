@@ -12,7 +12,6 @@ import re
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from functools import partial
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.logs import CHANGING, OF_VISITS, OURS, journal_begins, searched_journal
@@ -134,19 +133,11 @@ def _reach(logs: Mapping[str, Log], since: float) -> str:
 
 def _read_all(observer: Observer, since: float, until: float) -> tuple[dict[str, Log], dict[str, str]]:
     """Read all nodes' journals at once. Return the logs, and why the others couldn't be read."""
-    site = observer.site
-    logs: dict[str, Log] = {}
-    silent: dict[str, str] = {}
-
-    def ask(node: Node) -> None:
-        try:
-            logs[node.name] = read(observer, node, since, until)
-        except SiteError as error:
-            silent[node.name] = str(error)
-
-    for task in [site.clock.spawn(f"log-{node.name}", partial(ask, node)) for node in site.nodes]:
-        task.join()
-    return {node.name: logs[node.name] for node in site.nodes if node.name in logs}, silent
+    tried = observer.site.nodes.tried(lambda node: read(observer, node, since, until))
+    return (
+        {name: log for name, log in tried.items() if isinstance(log, Log)},
+        {name: str(error) for name, error in tried.items() if isinstance(error, SiteError)},
+    )
 
 
 def read(observer: Observer, node: Node, since: float, until: float) -> Log:

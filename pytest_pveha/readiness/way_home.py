@@ -10,8 +10,9 @@ from functools import partial
 
 from pytest_pveha.handles import guest_volumes
 from pytest_pveha.handles.cluster import Manager
+from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.storages import Defined
-from pytest_pveha.observe.answer import Answer, unless, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, unless, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import by_subject, check
 from pytest_pveha.readiness.placed import Places, wherever_allowed
@@ -46,18 +47,21 @@ def _way_home(observer: Observer, manager: Manager, may: Places) -> Answer:
     site = observer.site
     there = frozenset(site.nodes.names)
     defined = site.storages.defined()
-    replicated = {job.vmid for job in site.replication.jobs().values()}
+    replicated = {str(job.vmid) for job in site.replication.jobs().values()}
     wrong: list[tuple[str, str]] = []
     untold: list[Finding] = []
-    for guest in site.guests:
-        service = manager.services.get(guest.sid)
-        if service is None or not (may.get(guest.sid, there) & there) - {service.node}:
-            continue
-        named = guest_volumes.volumes(site.nodes[service.node], guest.sid)
+    homes = {
+        sid: home for sid, home in manager.homes(site.guests.sids).items() if (may.get(sid, there) & there) - {home}
+    }
+    files = Nodes(site.nodes[home] for home in homes.values()).each(guest_volumes.files)
+    for sid, home in homes.items():
+        if sid not in files[home]:
+            return cant_tell(f"HA has {sid} on {home}, but its configuration file isn't there")
+        named = guest_volumes.parse(files[home][sid])
         hidden = sorted({name for volume in named if (name := _storage(volume.id)) and name not in defined})
-        untold += [NO_RIGHT(guest.sid, what=f"storage {name}", privilege="Datastore.Audit") for name in hidden]
-        has_replicas = any(guest.sid.endswith(f":{vmid}") for vmid in replicated)
-        wrong += [(guest.sid, trouble) for trouble in left_behind(named, defined, has_replicas=has_replicas)]
+        untold += [NO_RIGHT(sid, what=f"storage {name}", privilege="Datastore.Audit") for name in hidden]
+        has_replicas = sid.partition(":")[2] in replicated
+        wrong += [(sid, trouble) for trouble in left_behind(named, defined, has_replicas=has_replicas)]
     good = yes("every volume of an HA guest is available on each node that may run it")
     return unless([*by_subject(way_home.code, wrong), *untold], good)
 

@@ -181,8 +181,10 @@ class Run:
         contact = Contact(Desk(self.id), self._terminal, self.stop_asked, self._register.keep_question)
         self.observer = Observer(self.site, journal.write, self.tell, contact=contact, tested=plan.history.ended)
         self.tell("looking at the site", "")
-        self._wait_for_new_resources()
-        self._see(with_settings(self.observer, take(self.observer)))
+        self._shared = Pass(self.clock)
+        with self._shared.open():
+            self._wait_for_new_resources()
+            self._see(with_settings(self.observer, once_per_pass(take, partial(take, self.observer))))
         if self.found.cluster != self.declared.model.cluster.name:
             raise UnsafeTarget(
                 f"the site answers for cluster {self.found.cluster!r}, the inventory is for "
@@ -190,7 +192,11 @@ class Run:
             )
         self._permission = Permission(self.declared, self.found)
         self.guard = Guard(self.declared, self.observer, self._permission)
-        self.versions = self._ask_versions()
+        with self._shared.open():
+            versions = self.site.nodes.answering(
+                lambda node: self.site.cluster.versions(self.clock.deadline(READ), node.name)
+            )
+        self.versions = {name: versions.get(name, "unknown") for name in self.site.nodes.names}
         journal.open(
             RunOpen(
                 run=self.id,
@@ -230,15 +236,6 @@ class Run:
         """Remember the state in which each test must leave the site."""
         self.found = self._found_by_test = found
         self.register.found(found)
-
-    def _ask_versions(self) -> dict[str, str]:
-        versions = {}
-        for node in self.site.nodes:
-            try:
-                versions[node.name] = self.site.cluster.versions(self.clock.deadline(READ), node.name)
-            except SiteError:
-                versions[node.name] = "unknown"
-        return versions
 
     # --- the record ----------------------------------------------------------------------------------------------
 
@@ -456,7 +453,7 @@ class Run:
         with contextlib.suppress(PvehaError), self.clock.shielded():
             in_order = self._as_before is not None and exit_reason == "finished" and not self.over
             ready, news = self._as_before.checks.at_the_end(patient=in_order) if self._as_before else (yes(""), yes(""))
-            left = with_settings(self.observer, take_with_retries(self.observer))
+            left = take_with_retries(self.observer, settings_too=True)
             compared = at_the_end.compare(self.observer, self.found, left)
             SnapshotLine(
                 "left",

@@ -20,7 +20,7 @@ from typing import Any
 
 from pytest_pveha.clock import SECOND, Deadline, Decided, Instant, Task
 from pytest_pveha.errors import Interrupted, SiteBusy, TimedOut, Unreachable
-from pytest_pveha.passes import forget
+from pytest_pveha.passes import awaiting_answers, forget
 
 MAIN_RANK = 9
 """The main thread runs after all others of the same moment, so that it sees what they saw."""
@@ -205,10 +205,6 @@ class SiteClock:
 
     def sleep_until(self, mono: int) -> None:
         forget()
-        self.await_answer(mono)
-
-    def await_answer(self, mono: int) -> None:
-        """Let the time pass that an answer needs. Unlike a sleep, this keeps the thread's pass."""
         me = self._me()
         main = me is self._main
         if main:
@@ -262,11 +258,13 @@ class SiteClock:
             if how.mono > me.now:
                 if how.mono >= until:
                     break
-                self.await_answer(how.mono)
+                with awaiting_answers():
+                    self.sleep_until(how.mono)
             decided[descriptor] = how
         me.coming = {descriptor: how for descriptor, how in coming.items() if descriptor not in decided}
         if len(decided) < len(pending):
-            self.await_answer(until)
+            with awaiting_answers():
+                self.sleep_until(until)
         return decided
 
     def spawn(self, name: str, body: Callable[[], None]) -> Task:

@@ -17,6 +17,7 @@ from pytest_pveha.handles import configuration
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.configuration import ENABLED, MOUNTED, READ_ONLY, RUNS, SAME, USUAL
 from pytest_pveha.handles.digests import difference, showing
+from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.ceph_map import ASK, told_by
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.traces import read_requests, read_tasks
@@ -112,15 +113,18 @@ def read(observer: Observer, names: Iterable[str]) -> dict[str, dict[str, str]]:
 
     What can't be read is missing.
     """
-    site, wanted = observer.site, frozenset(names)
+    site, proxmox = observer.site, observer.site.cluster.proxmox
+    nodes = site.nodes.named(names)
     found: dict[str, dict[str, str]] = {}
-    for node in site.nodes:
-        if node.name not in wanted:
-            continue
-        needed = site.cluster.proxmox and _FILES not in found
-        state, files = configuration.read(
-            node, site.clock.deadline(READING), proxmox=site.cluster.proxmox, files=needed
-        )
+
+    def ask(node: Node, *, files: bool) -> tuple[dict[str, str] | None, dict[str, dict[str, str]] | None]:
+        return configuration.read(node, site.clock.deadline(READING), proxmox=proxmox, files=files)
+
+    answers = nodes.each(lambda node: ask(node, files=proxmox and node.name == nodes.names[0]))
+    for node in nodes:
+        state, files = answers[node.name]
+        if proxmox and _FILES not in found and node.name != nodes.names[0]:  # the first node didn't give them
+            state, files = ask(node, files=True)
         if state is not None:
             found[f"{NODE}{node.name}"] = state
         if files is not None:

@@ -82,24 +82,21 @@ def on_the_nodes(observer: Observer, names: Iterable[str]) -> tuple[dict[str, st
     """Read from these nodes what has our tag, and firewall settings that a reboot may change without us."""
     ours: dict[str, str] = {}
     others: dict[str, str] = {}
-    for node in observer.site.nodes:
-        if node.name not in names:
-            continue
-        leftover = leftovers.read(node, observer.site.clock.deadline(NODE))
+    site = observer.site
+    read = site.nodes.named(names).each(lambda node: leftovers.read(node, site.clock.deadline(NODE)))
+    for name, leftover in read.items():
         for kind, items in leftover.ours.items():
-            ours[ours_on(node.name, kind)] = UNKNOWN if items is None else _list(items, BETWEEN)
-        others[f"nft tables of {node.name}"] = UNKNOWN if leftover.tables is None else _list(leftover.tables)
-        others[f"iptables policies of {node.name}"] = UNKNOWN if leftover.policies is None else _list(leftover.policies)
+            ours[ours_on(name, kind)] = UNKNOWN if items is None else _list(items, BETWEEN)
+        others[f"nft tables of {name}"] = UNKNOWN if leftover.tables is None else _list(leftover.tables)
+        others[f"iptables policies of {name}"] = UNKNOWN if leftover.policies is None else _list(leftover.policies)
     return ours, others
 
 
 def next_boots(observer: Observer, names: Iterable[str]) -> dict[str, str]:
     """Read from each of these nodes' BMCs what its next boot will do."""
-    return {
-        f"boot override of {node.name}": leftovers.boot_override(node, observer.site.clock.deadline(NODE)) or UNKNOWN
-        for node in observer.site.nodes
-        if node.name in names
-    }
+    site = observer.site
+    read = site.nodes.named(names).each(lambda node: leftovers.boot_override(node, site.clock.deadline(NODE)))
+    return {f"boot override of {name}": override or UNKNOWN for name, override in read.items()}
 
 
 def ours_on(node: str, kind: str) -> str:

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from dataclasses import asdict, dataclass, field, replace
+from functools import partial
 from typing import Any
 
-from pytest_pveha.clock import READ
+from pytest_pveha.clock import READ, Instant
 from pytest_pveha.errors import CantTell, SiteError
 from pytest_pveha.handles.cluster import NOBODY, Manager
 from pytest_pveha.handles.node import BOOT_ID, Node
@@ -17,6 +18,7 @@ from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import configuration, settings
 from pytest_pveha.observe.storages import at_hand
+from pytest_pveha.passes import one_pass
 from pytest_pveha.terms.changes import STAYS, Change, Traces, done_by, who_did
 from pytest_pveha.terms.placement import Placement
 from pytest_pveha.terms.tasks import What
@@ -74,12 +76,14 @@ def take(observer: Observer) -> Snapshot:
     return closer(observer, outline(observer))
 
 
-def take_with_retries(observer: Observer) -> Snapshot:
+def take_with_retries(observer: Observer, *, settings_too: bool = False) -> Snapshot:
     """Take a snapshot, and try again for a minute: one late answer must not end a run of hours."""
     snapshots: list[Snapshot] = []
 
     def ask(observer: Observer) -> Answer:
-        snapshots.append(take(observer))
+        with one_pass(observer.site.clock):
+            seen = take(observer)
+            snapshots.append(with_settings(observer, seen) if settings_too else seen)
         return yes("all of it answers")
 
     try:
@@ -120,13 +124,13 @@ def outline(observer: Observer) -> Snapshot:
 def closer(observer: Observer, seen: Snapshot) -> Snapshot:
     """Complete a snapshot by questions to the nodes: their boot ids, whether watchdog-mux runs, and which guests HA has
     just started. The cluster learns of those with the node's next broadcast, up to 10 s later (pvestatd)."""
-    there = [node for node in observer.site.nodes if seen.nodes.get(node.name, "offline") != "offline"]
+    there = observer.site.nodes.named(name for name, state in seen.nodes.items() if state != "offline")
     boot_ids, guarded = {}, dict(seen.guarded)
-    for node in there:
-        if guarded.get(node.name):
-            boot_ids[node.name], guarded[node.name] = _boot_id_and_watchdog(observer, node)
-        else:
-            boot_ids[node.name] = observer.boot_id(node)
+    for name, (boot_id, watched, asked, answered) in there.each(partial(_boot_id_and_watchdog, observer, seen)).items():
+        observer.note(f"boot_id/{name}", boot_id, asked, answered, "ssh")
+        boot_ids[name] = boot_id
+        if guarded.get(name):
+            guarded[name] = watched
     guests = {sid: _as_it_is(observer, sid, shown, seen) for sid, shown in seen.guests.items()}
     return replace(seen, boot_ids=boot_ids, guarded=guarded, guests=guests)
 
@@ -158,13 +162,17 @@ def _guarded(manager: Manager, node: str) -> bool:
     return lrm is not None and lrm.guarded and manager.fresh(node)
 
 
-def _boot_id_and_watchdog(observer: Observer, node: Node) -> tuple[str, bool]:
-    """Note and return the boot id, and whether watchdog-mux runs: without it the LRM works on without a watchdog."""
+def _boot_id_and_watchdog(observer: Observer, seen: Snapshot, node: Node) -> tuple[str, bool, Instant, Instant]:
+    """Return the boot id, whether watchdog-mux runs, and between which moments that was read.
+
+    Without watchdog-mux the LRM works on without a watchdog. It is only asked about where the LRM holds its lock.
+    """
     clock = observer.site.clock
     asked = clock.now()
+    if not seen.guarded.get(node.name):
+        return node.boot_id(clock.deadline(READ)), False, asked, clock.now()
     answers = node.ask_all(clock.deadline(READ), BOOT_ID, _WATCHDOG)
-    observer.note(f"boot_id/{node.name}", answers.of(BOOT_ID), asked, clock.now(), "ssh")
-    return answers.of(BOOT_ID), answers.of(_WATCHDOG)
+    return answers.of(BOOT_ID), answers.of(_WATCHDOG), asked, clock.now()
 
 
 def by_others(found: Snapshot, now: Snapshot, requested: Collection[str] = ()) -> list[Change]:

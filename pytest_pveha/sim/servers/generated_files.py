@@ -52,6 +52,10 @@ def content(facts: Facts, path: str) -> str | None:
     return facts.world.points.ask("file", _written(facts, path), facts.node, path)
 
 
+def _settings(config: dict[str, str]) -> str:
+    return "".join(f"{key}: {value}\n" for key, value in sorted(config.items()))
+
+
 def _written(facts: Facts, path: str) -> str | None:
     name = facts.node.name
     if match := re.fullmatch(r"/etc/pve/(?:nodes/([^/]+)/|local/)?(qemu-server|lxc)/(\d+)\.conf", path):
@@ -59,7 +63,8 @@ def _written(facts: Facts, path: str) -> str | None:
         folder = "lxc" if guest is not None and guest.kind == "ct" else "qemu-server"
         if guest is None or folder != match[2] or facts.view.config_nodes.get(guest.vmid) != (match[1] or name):
             return None
-        return "".join(f"{key}: {value}\n" for key, value in sorted(configured(facts, guest).items()))
+        pending = facts.world.points.ask("pending_changes", dict[str, str](), guest)
+        return _settings(configured(facts, guest)) + (f"\n[PENDING]\n{_settings(pending)}" if pending else "")
     if (match := re.fullmatch(r"/etc/pve/nodes/([^/]+)/lrm_status", path)) and match[1] in facts.world.nodes:
         status = facts.ha_status["lrm_status"].get(match[1])
         return None if status is None else json.dumps(status)

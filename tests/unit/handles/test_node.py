@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import subprocess
 from typing import cast
 
 import pytest
+from fake_site import fake_node, printed
 
 from pytest_pveha.clock import Deadline, LiveClock
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles import watchdog
 from pytest_pveha.handles.node import JournalLine, Node, SshAddresses, Votes
-from pytest_pveha.wire.ssh import CommandResult, Ssh
+from pytest_pveha.wire.ssh import CommandResult, Ssh, quote
 
 PS = """\
 3f0f2b6e-5a5c-4c7d-9d9e-0b1a2c3d4e5f
@@ -212,3 +214,19 @@ def test_votes_of_a_node_that_is_cut_off() -> None:
     assert node(CUT_OFF, exit_status=2).votes(LiveClock().deadline(1)) == Votes(
         quorate=False, expected=3, total=1, quorum=2, nodes=1
     )
+
+
+def test_each_line_of_one_request_has_its_own_status_output_and_errors() -> None:
+    def under_sh(command: str) -> CommandResult:
+        done = subprocess.run(["sh", "-c", command], capture_output=True, check=False)
+        return printed(done.stdout, done.returncode, done.stderr)
+
+    lines = [quote("printf", "one"), quote("sh", "-c", "echo why >&2; exit 124"), quote("echo", "three")]
+    results = fake_node(ssh=under_sh).run_each(lines)
+    assert [(one.exit_status, one.stdout, one.stderr) for one in results] == [
+        (0, b"one", b""),
+        (124, b"", b"why\n"),
+        (0, b"three\n", b""),
+    ]
+    with pytest.raises(ProtocolError):
+        fake_node(ssh=printed("cut short")).run_each(lines)

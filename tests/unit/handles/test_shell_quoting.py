@@ -18,7 +18,7 @@ FOREIGN = {"wire/testinfra_host.py"}
 """Hands on what testinfra made, which quotes by itself and only reads."""
 
 
-MAKERS = {"quote", "into", "piped", "all_of", "one_of", "each_of", "whatever_comes", "in_one_session"}
+MAKERS = {"quote", "into", "piped", "all_of", "one_of", "each_of", "whatever_comes", "in_one_session", "one_by_one"}
 """What makes a ShellLine of words, and of other such lines; that those are lines already is for the type checker."""
 
 HOMES = {"wire/ssh.py", "handles/shell.py"}

@@ -8,7 +8,7 @@ import pytest
 from fake_site import fake_node, fake_observer, printed
 
 from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import AuthRefused, ProtocolError
+from pytest_pveha.errors import AuthRefused
 from pytest_pveha.handles.bmc import BmcAccess, LoginRefused
 from pytest_pveha.handles.node import BmcIdentity
 from pytest_pveha.observe.fence_paths import survey
@@ -34,7 +34,7 @@ class Machine:
         self.node = fake_node(
             name,
             ssh=self.run,
-            command=ProtocolError("command not found"),
+            run_each=lambda lines: [printed(status=127) for _ in lines],
             bmc=dict(from_a_node=self.from_a_node, access=ours or BmcAccess("pveha", "OPERATOR", True, None)),
             bmc_identity=BmcIdentity(confirmed_by="J. Doe"),
         )

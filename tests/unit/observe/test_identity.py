@@ -7,13 +7,14 @@ from typing import Any
 from uuid import UUID
 
 import pytest
-from fake_site import fake_node, fake_observer
+from fake_site import fake_node, fake_observer, printed
 
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.node import BmcIdentity, Node
 from pytest_pveha.observe import identity
 from pytest_pveha.observe.answer import Answer
 from pytest_pveha.observe.identity import own_bmc, own_marks
+from pytest_pveha.wire.ssh import CommandResult
 
 GUID = "00112233-4455-6677-8899-aabbccddeeff"
 MIXED = "33221100-5544-7766-8899-aabbccddeeff"
@@ -37,7 +38,14 @@ def board(bmc: dict[str, str], declared: BmcIdentity, name: str = "pve1", **read
             raise ProtocolError(f"{words[0]}: command not found")
         return {"mac": "MAC Address             : ", "guid": "System GUID  : "}.get(key, "") + f"{read[key]}\n"
 
-    return fake_node(name, bmc=dict(identity=bmc), bmc_identity=declared, command=command)
+    def run(line: str) -> CommandResult:
+        try:
+            return printed(command(*line.split()[2:]))
+        except ProtocolError:
+            return printed(status=127)
+
+    answers = dict(command=command, run_each=lambda lines: list(map(run, lines)))
+    return fake_node(name, bmc=dict(identity=bmc), bmc_identity=declared, **answers)
 
 
 def of_first(*nodes: Node) -> Answer:

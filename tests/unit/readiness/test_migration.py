@@ -21,7 +21,10 @@ class Peer:
     counted = b"65536\n"
 
     def __init__(self, name: str, at: str = "", fails: bytes = b"", *, status: int = 255, file: bool = False) -> None:
-        self.node, self.typed = fake_node(name, ssh=self._run, command=self._command), list[str]()
+        self.typed: list[str] = []
+        self.node = fake_node(
+            name, ssh=self._run, command=self._command, run_each=lambda lines: [*map(self._run, lines)]
+        )
         self._at, self._fails, self._file, self._status = at, fails, file, status
 
     def _command(self, *words: str) -> str:

@@ -92,8 +92,7 @@ class OwnSurvey(Survey):
     @cached_property
     def privileges(self) -> Mapping[str, Mapping[str, bool]]:
         """Path of the access control → what our token may do there, and whether also on all paths below."""
-        paths = sorted({path for path, _ in needs(self.guests, self.reach)})
-        return {path: self.site.cluster.privileges(path, self.deadline()) for path in paths}
+        return self.site.cluster.privileges_on((path for path, _ in needs(self.guests, self.reach)), self.guests)
 
     def _api_outside(self, lost: frozenset[str]) -> frozenset[str]:
         for endpoint in self.site.cluster.endpoints:

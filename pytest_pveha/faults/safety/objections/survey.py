@@ -13,6 +13,7 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.handles import capacity
 from pytest_pveha.handles.cluster import GuestRow, Membership, Rules
+from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import ADDRESSES, PROCESSES, VOTES, WAY, Node
 from pytest_pveha.handles.shell_reading import Answers, Reading, printed
 from pytest_pveha.observe.observer import Observer
@@ -89,11 +90,7 @@ class Survey:
 
     def ask_each(self, nodes: Iterable[Node], ask: Callable[[Node], T]) -> dict[str, T]:
         """Return each node's answer, without those that gave none."""
-        answers = {}
-        for node in nodes:
-            with suppress(SiteError):
-                answers[node.name] = ask(node)
-        return answers
+        return Nodes(nodes).answering(ask)
 
     def ask_first(self, nodes: Iterable[Node], ask: Callable[[Node], T]) -> T | None:
         """Return the answer of the first node that gives one."""
