@@ -1,6 +1,6 @@
 """The project's figures, with the machine's load beside them.
 
-python benchmarks/figures.py [--seeds 20] [--only demo world truth load history sites paths clock ceph requests]
+python benchmarks/figures.py [--seeds 20] [--only demo world truth load history sites paths clock ceph requests reading]
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ ROOT = Path(__file__).resolve().parents[1]
 for folder in (ROOT, ROOT / "tests", ROOT / "tests" / "sim", ROOT / "tests" / "daemons"):
     sys.path.insert(0, str(folder))
 
+import large_sites  # noqa: E402
 import measured as on_a_clock  # noqa: E402
 import whole_run  # noqa: E402
 from ceph_kit import CephSite  # noqa: E402
@@ -37,7 +38,20 @@ from pytest_pveha.history import Entry, read_runs  # noqa: E402
 from pytest_pveha.history.folder import read_folder, stamp  # noqa: E402
 from pytest_pveha.history.store import Store  # noqa: E402
 
-PARTS = ("demo", "stretched", "world", "truth", "load", "history", "sites", "paths", "clock", "ceph", "requests")
+PARTS = (
+    "demo",
+    "stretched",
+    "world",
+    "truth",
+    "load",
+    "history",
+    "sites",
+    "paths",
+    "clock",
+    "ceph",
+    "requests",
+    "reading",
+)
 EARLIER = 1000
 SITES = 50
 SHORT = ROOT / "tests" / "sim" / "short_suite.py"
@@ -281,6 +295,26 @@ def requests() -> bool:
     return all(counted[kind] <= 2 * before for kind, before in RELEASED.items())
 
 
+def reading(nodes: int, guests: int, goal: float | None) -> bool:
+    """Requests and time of the commands that read a whole site, if each request takes 40 ms.
+
+    The time is the simulated time from the first request to the last answer, plus all CPU time of our own process. On a
+    real site the two overlap in part. Logins, BMCs and the nodes' own work for a command take no time here.
+    """
+    good, most = True, large_sites.allowed(nodes, guests)
+    for command in ("check", "readiness"):
+        with whole_run.place() as here:
+            cost = large_sites.cost(command, large_sites.inventory(here, nodes, guests), here, latency=0.04, cold=True)
+        took = cost.waited + cost.cpu
+        say(
+            f"{command}, {nodes} nodes and {guests:,} guests: {cost.requests:,} requests (goal: at most {most:,}); "
+            f"{cost.waited:.1f} s of waiting and {cost.cpu:.1f} s of CPU, {took:.1f} s "
+            f"({f'goal: under {goal}' if goal else 'no goal'}); exit code {cost.exit_code}"
+        )
+        good &= cost.exit_code == 0 and cost.requests <= most and (goal is None or took < goal)
+    return good
+
+
 def clock() -> bool:
     """The sampler's intervals against the truth on a real clock, beside fping and ping, and how late it asks."""
     tools = [name for name in ("fping", "ping") if shutil.which(name)]
@@ -366,6 +400,7 @@ def main() -> int:
         "clock": clock,
         "ceph": ceph,
         "requests": requests,
+        "reading": lambda: all([reading(3, 30, 15), reading(16, 1000, 60)]),
     }
     results = {name: parts[name]() for name in given.only}
     missed = [name for name, good in results.items() if not good]

@@ -44,7 +44,7 @@ def privileges_on(api: PveApi, paths: Iterable[str], listed: Iterable[str]) -> d
     wanted, guests = sorted(set(paths)), {f"/vms/{GuestId.of(sid).number}" for sid in listed}
     known: dict[str, dict[str, bool]] = {}
     if len(guests.intersection(wanted)) > 1:
-        tree = an_object(api.get("/access/permissions").value, "GET /access/permissions")
+        tree = an_object(api.get("/access/permissions", deadline=None).value, "GET /access/permissions")
         known = {path: _held(rights) for path, rights in tree.parts()}
         if (above := known.get("/vms")) and all(above.values()):
             known = dict.fromkeys(guests, above) | known

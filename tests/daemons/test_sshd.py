@@ -387,7 +387,7 @@ def test_large_packets_that_get_lost_keep_guests_from_moving(bench: Bench, jumbo
     node = Node("host", bench.ssh(), None, CLOCK, ())
 
     def refused() -> str:
-        return migration.refused(node, "far", bench.far.addresses["behind"], within(), by_file=False)
+        return migration.refusals(node, {"far": (bench.far.addresses["behind"], False)})["far"]
 
     jumbo(9000)
     assert refused() == ""
