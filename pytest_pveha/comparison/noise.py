@@ -24,6 +24,7 @@ from pytest_pveha.history.samples import (
     START_BY_HA,
     Sample,
 )
+from pytest_pveha.terms import ha_timers
 
 State = Literal["worse", "watch", "better", "same", "new", "missing"]
 WORST_FIRST: Final[tuple[State, ...]] = ("worse", "watch", "better", "same", "new", "missing")
@@ -40,18 +41,13 @@ SITE: Final = (GUEST_START, NODE_BOOT, MIGRATION, RESTORE, CEPH_RECOVERY, LINK_L
 """The phases that depend on the site, and not on Proxmox's timers."""
 
 TIMERS: Final[Mapping[tuple[str, str], tuple[float, float]]] = {
-    (FENCING, OTHER): (110.0, 140.0),
-    (FENCING, MASTER): (160.0, 190.0),
-    (START_BY_HA, OTHER): (0.0, 15.0),
-    (START_BY_HA, MASTER): (0.0, 15.0),
+    (FENCING, OTHER): (ha_timers.FENCED[0] - ha_timers.ROUND, ha_timers.FENCED[1]),
+    (FENCING, MASTER): (ha_timers.MASTER_FENCED[0] - ha_timers.ROUND, ha_timers.MASTER_FENCED[1]),
+    (START_BY_HA, OTHER): ha_timers.STARTED,
+    (START_BY_HA, MASTER): ha_timers.STARTED,
 }
-"""Phase of HA and lost node → the least and most seconds that Proxmox's timers may need.
-
-A lost node's lock expires 120 s after its last renewal, and HA's next two rounds of 10 s take it (pve-ha-manager 5.2.0:
-CRM.pm, ``$max_time``). If the master was lost, its own lock must expire first (120 s, and a round), and the new master
-fences 60 s after it first missed the node (NodeStatus.pm, ``$fence_delay``). A guest starts in its new node's next
-round (LRM.pm, ``$max_time``), or 5 s later if that node had no guest before.
-"""
+"""Phase of HA and lost node → the least and most seconds that Proxmox's timers may need. A fence that comes a round
+early is no change."""
 
 _SPREAD: Final[Mapping[str, float]] = {
     CEPH_RECOVERY: 10.0,  # Ceph is asked every few seconds

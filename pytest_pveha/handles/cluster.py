@@ -26,6 +26,9 @@ from pytest_pveha.wire.pve_api import PveApi, Reply, api_path
 FRESH = 30
 """Seconds after which PVE considers a status timestamp old (pve-ha-manager API2/HA/Status.pm)."""
 
+FFSPLIT = "Fifty-Fifty split"
+"""What corosync-qdevice calls its algorithm ffsplit. Any other one is a kind of lms (recorded on corosync 3.1.7)."""
+
 _NO_NODE = "?"
 """The node of a service whose guest is gone: HA keeps the service without a node (pve-ha-manager, HA/Config.pm)."""
 
@@ -70,6 +73,8 @@ class Service:
     state: str
     node: str
     running: bool
+    returns_to: str = field(default="", compare=False)
+    """The node that it left for maintenance, if it hasn't been back there."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,6 +168,29 @@ class GuestRow:
     template: bool = False
     used: int = field(default=0, compare=False)
     """The bytes of its memory that are in use; 0 if that isn't reported."""
+    cpus: float = field(default=0.0, compare=False)
+
+
+@dataclass(frozen=True, slots=True)
+class NodeLoad:
+    """An online node in GET /cluster/resources."""
+
+    cpus: float
+    busy: float
+    """How many of its processors are in use."""
+    memory: int
+    used: int
+    """Bytes, like ``memory``."""
+
+
+@dataclass(frozen=True, slots=True)
+class QuorumDevice:
+    """The quorum device, as the answering node sees it."""
+
+    host: str
+    algorithm: str
+    """``ffsplit`` or ``lms``."""
+    connected: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -381,7 +409,12 @@ class Cluster:
             timestamp=status.count("timestamp") if status.values else 0,
             nodes=nodes,
             services={
-                sid: Service(row.word("state"), row.word("node", _NO_NODE), row.truth("running", False))
+                sid: Service(
+                    row.word("state"),
+                    row.word("node", _NO_NODE),
+                    row.truth("running", False),
+                    row.word("maintenance_node", ""),
+                )
                 for sid, row in status.part("service_status").parts()
             },
             lrms=lrms,
@@ -483,11 +516,15 @@ class Cluster:
 
     def memory(self, deadline: Deadline | None = None) -> dict[str, tuple[int, int]]:
         """Return total and used bytes of every online node."""
+        return {name: (load.memory, load.used) for name, load in self.loads(deadline).items()}
+
+    def loads(self, deadline: Deadline | None = None) -> dict[str, NodeLoad]:
+        """Return size and load of every online node."""
         path = "/cluster/resources"
         rows = self._rows(path, deadline, type="node")
         return once(
             (
-                (row.name("node"), (row.count("maxmem"), row.count("mem")))
+                (row.name("node"), _load(row))
                 for row in rows
                 if row.values.get("type") == "node" and row.values.get("status") == "online" and "mem" in row.values
             ),
@@ -568,6 +605,14 @@ class Cluster:
         path = "/cluster/config/nodes"
         return once(((_named(row), self._links(row, deadline)) for row in self._rows(path, deadline)), f"GET {path}")
 
+    def links(self, deadline: Deadline | None = None) -> dict[int, dict[str, str]]:
+        """Return each corosync link by its number, with each node's address as it is configured."""
+        links: dict[int, dict[str, str]] = {}
+        for row in self._rows("/cluster/config/nodes", deadline):
+            for key in filter(_RING.fullmatch, row.values):
+                links.setdefault(int(key[4]), {})[_named(row)] = row.word(key)
+        return dict(sorted(links.items()))
+
     def _links(self, row: JsonObject, deadline: Deadline | None) -> tuple[str, ...]:
         """Return the addresses in a node's row of corosync's list. They are remembered: a node may be down later."""
         hosts = [row.word(key) for key in sorted(row.values) if _RING.fullmatch(key)]
@@ -608,6 +653,21 @@ class Cluster:
             return all(state in ("armed", "standby") for state in states)
         lrms = [row.word("status") for row in rows if row.values.get("type") == "lrm"]
         return True if lrms and not any("watchdog" in status for status in lrms) else None
+
+    def can_disarm(self, deadline: Deadline | None = None) -> bool:
+        """Return whether HA reports its fencing state, as it does since pve-ha-manager 5.1.3."""
+        return any(row.values.get("type") == "fencing" for row in self._rows("/cluster/ha/status/current", deadline))
+
+    def quorum_device(self, deadline: Deadline | None = None) -> QuorumDevice | None:
+        """Return the quorum device; None if the answering node runs no daemon for one."""
+        device = self._object("/cluster/config/qdevice", deadline)
+        if not device.values:
+            return None
+        return QuorumDevice(
+            device.word("QNetd host", "").rpartition(":")[0],  # an IPv6 address has no brackets there
+            "ffsplit" if device.word("Algorithm", FFSPLIT) == FFSPLIT else "lms",
+            device.word("State", "") == "Connected",
+        )
 
     def qdevice_connected(self, deadline: Deadline | None = None) -> bool:
         """Return whether the quorum device votes, as the answering node sees it."""
@@ -790,7 +850,13 @@ def _guest(row: JsonObject) -> GuestRow:
         row.word("lock", ""),
         row.truth("template", False),
         round(row.number("mem", 0)),
+        row.number("maxcpu", 0),
     )
+
+
+def _load(row: JsonObject) -> NodeLoad:
+    cpus = row.number("maxcpu", 0)
+    return NodeLoad(cpus, cpus * row.number("cpu", 0), row.count("maxmem"), row.count("mem"))
 
 
 def _named(row: JsonObject) -> str:

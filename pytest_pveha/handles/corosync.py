@@ -120,6 +120,11 @@ class Ring:
         return seconds <= self.undone_by
 
 
+def device_votes(algorithm: str, of_nodes: int) -> int:
+    """Return a quorum device's votes: one with ffsplit, and with lms one less than all nodes have together."""
+    return 1 if algorithm == "ffsplit" else of_nodes - 1
+
+
 def ring(cluster: Cluster, deadline: Deadline | None = None, *, device: bool = False) -> Ring:
     """Return the times of the cluster's membership, from its configuration and the number of its nodes."""
     return Ring.of(cluster.totem(deadline, len(cluster.votes(deadline))), device=device)

@@ -82,6 +82,9 @@ class Hardware:
     """The size of the VM's huge pages in MiB, or ``any``; empty if it uses none."""
     mtus: frozenset[tuple[str, int]] = frozenset()
     """Bridge and MTU of each NIC whose MTU Proxmox VE sets: VirtIO and containers. 0 means the bridge's MTU."""
+    cpu_limit: float = 0.0
+    """The processors that HA's static scheduler counts for a container; 0 if it has no limit (pve-container,
+    LXC/Config.pm, get_derived_property)."""
 
 
 def hardware(config: Mapping[str, str], raw: Iterable[tuple[str, str]] = ()) -> Hardware:
@@ -140,7 +143,12 @@ def hardware(config: Mapping[str, str], raw: Iterable[tuple[str, str]] = ()) -> 
         kind, needed_features(cpu), machine if re.search(r"-\d", machine) else "", kind == "host", frozenset(mapped),
         host_paths(config, raw), inherited_features(cpu), _count(config, "balloon", 0) * 2**20,
         config.get("hugepages", ""), frozenset(mtus),
+        _cpu_limit(config) or _count(config, "cores", 0),
     )  # fmt: skip
+
+
+def _cpu_limit(config: Mapping[str, str]) -> float:
+    return float(text) if re.fullmatch(r"\d+(\.\d+)?", text := config.get("cpulimit", "")) else 0.0
 
 
 def _count(config: Mapping[str, str], key: str, default: int = 1) -> int:

@@ -88,6 +88,39 @@ def rightful(rules: Rules, online: Iterable[str]) -> dict[str, frozenset[str]]:
     return allowed
 
 
+def first_choice(rules: Rules, online: Collection[str]) -> dict[str, frozenset[str]]:
+    """Return the nodes among which HA chooses when it recovers a service that is bound to nodes.
+
+    Services that are kept together share a node affinity. Source: pve-ha-manager 5.2, Rules.pm and NodeAffinity.pm.
+    """
+    choice: dict[str, frozenset[str]] = {}
+    best: dict[str, frozenset[str]] = {}
+    for sid, nodes, strict in _bound(rules):
+        if nodes not in best:
+            best[nodes] = _best(nodes, online)
+        choice[sid] = best[nodes] or frozenset(() if strict else online)
+    for bundle in together(rules):
+        if ruled := sorted(bundle & choice.keys()):
+            choice |= dict.fromkeys(bundle, choice[ruled[0]])
+    return choice
+
+
+def apart(rules: Rules) -> dict[str, frozenset[str]]:
+    """Return the services that each service must not share a node with: its own rivals, and those of its partners.
+
+    Source: pve-ha-manager 5.2, Rules/ResourceAffinity.pm, create_implicit_negative_resource_affinity_rules.
+    """
+    bundles = {sid: bundle for bundle in together(rules) for sid in bundle}
+    rivals: dict[str, set[str]] = {}
+    for positive, sids in company(rules):
+        for sid in () if positive else sids:
+            for member in bundles.get(sid, (sid,)):
+                rivals.setdefault(member, set()).update(sids - {sid})
+                for rival in sids - {sid}:
+                    rivals.setdefault(rival, set()).add(member)
+    return {sid: frozenset(others) for sid, others in rivals.items()}
+
+
 def company(rules: Rules) -> list[tuple[bool, frozenset[str]]]:
     """Return each resource affinity: whether it keeps services together (else apart), and which services."""
     return [

@@ -56,6 +56,8 @@ class Defined:
     """lvm: the storage of its volume group, if configured."""
     pool: str = ""
     """zfspool: the ZFS pool or file system; rbd: Ceph's pool."""
+    external: bool = False
+    """rbd, cephfs: whether it is on another Ceph cluster than the nodes' own."""
 
     def on(self, node: str) -> bool:
         """Return whether that node has the storage."""
@@ -281,6 +283,7 @@ def _defined(row: JsonObject) -> Defined:
         server=row.word("server", "") or row.word("portal", ""),
         base=row.word("base", "").partition(":")[0],
         pool=row.word("pool", ""),
+        external=bool(row.values.get("monhost")),
     )
 
 

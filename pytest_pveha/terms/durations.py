@@ -25,6 +25,11 @@ def length(value: float) -> str:
     return " ".join(f"{number} {unit}" for number, unit in parts if number) or "0 s"
 
 
+def span(low: float, high: float) -> str:
+    """Return a range of long durations: ``2 min to 2 min 35 s``."""
+    return f"{length(low)} to {length(high)}"
+
+
 def duration(value: float) -> str:
     """Return a duration as precisely as people read it: ``9.4 s``, ``2 min 37 s``, ``6 h``."""
     if abs(value) < LONG:

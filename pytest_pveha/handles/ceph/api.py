@@ -39,6 +39,14 @@ class Mds:
     """The file system and the rank that it serves or follows."""
 
 
+@dataclass(frozen=True, slots=True)
+class PoolSize:
+    """The copies that a pool keeps, and those that it needs to serve."""
+
+    size: int
+    min_size: int
+
+
 class Ceph:
     """The Ceph cluster through the API. Only nodes with Ceph can answer; others may exist. Keeps no state."""
 
@@ -60,6 +68,18 @@ class Ceph:
     def daemons(self, nodes: Iterable[str], deadline: Deadline | None = None) -> CephDaemons:
         """Return each node's daemons, according to the first of these nodes that has Ceph."""
         return _of_first(nodes, lambda node: self._daemons(node, deadline))
+
+    def pools(self, nodes: Iterable[str], deadline: Deadline | None = None) -> dict[str, PoolSize]:
+        """Return the pools by name, according to the first of these nodes that has Ceph."""
+
+        def ask(node: str) -> dict[str, PoolSize]:
+            path = api_path("nodes", node, "ceph", "pool")
+            rows = some_rows(self._api.get(path, deadline=deadline).value, f"GET {path}")
+            return once(
+                ((row.word("pool_name"), PoolSize(row.count("size"), row.count("min_size"))) for row in rows), path
+            )
+
+        return _of_first(nodes, ask)
 
     def metadata_servers(self, nodes: Iterable[str], deadline: Deadline | None = None) -> tuple[Mds, ...]:
         """Return all metadata servers, according to the first of these nodes that has Ceph.

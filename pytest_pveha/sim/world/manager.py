@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from pytest_pveha.sim.world import versions
 from pytest_pveha.sim.world.model import Facts, Node
 from pytest_pveha.sim.world.node_watch import NodeWatch
 from pytest_pveha.sim.world.placement import BEST, STAY, Load, Size, choose
@@ -82,7 +83,7 @@ class Manager:
         self.load = Load(nodes, sizes, static)
         for sid, service in self.services.items():
             self.load.change(sid, service)
-        for guest in world.guests.values():
+        for guest in world.guests.values() if versions.has(world.spec.version, versions.COUNTS_ALL) else ():
             if guest.sid not in self.services and guest.processes:
                 self.load.add(guest.sid, guest.config_node)
 

@@ -52,11 +52,10 @@ class VoteSurvey(Survey):
 
     @cached_property
     def device_votes(self) -> int:
-        """Votes of the quorum device: one with ffsplit, with lms one less than all nodes have together
-        (corosync-qdevice(8)); none where no device is in scope."""
+        """Votes of the quorum device; none where no device is in scope."""
         if self.terms.qdevice is None:
             return 0
-        return 1 if self.terms.qdevice == "ffsplit" else sum(self.votes.values()) - 1
+        return corosync.device_votes(self.terms.qdevice, sum(self.votes.values()))
 
     @cached_property
     def qdevice_connected(self) -> bool | None:

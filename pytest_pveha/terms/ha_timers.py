@@ -1,0 +1,32 @@
+"""The seconds that HA needs to recover a lost node's guests, as its timers allow them.
+
+Sources: pve-ha-manager 5.2.0 (CRM.pm and LRM.pm, ``$max_time``; NodeStatus.pm, ``$fence_delay``), and measurements on
+PVE 9.1.9.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+ROUND: Final = 10.0
+"""One round of the CRM or of an LRM."""
+
+FENCE_DELAY: Final = 60.0
+"""How long the CRM misses a node before it tries to fence it."""
+
+FENCED: Final = (120.0, 140.0)
+"""From a node's loss until it is fenced. Its lock expires 120 s after its last renewal, up to a round before the loss,
+and the CRM needs two tries to take it."""
+
+MASTER_FENCED: Final = (170.0, 190.0)
+"""The same for the CRM master. Its own lock must expire first, and only then does the fence delay begin."""
+
+RESET: Final = 80.0
+"""The most time from the failure of an HA daemon until the watchdog has reset its node: a round, 60 s in watchdog-mux,
+and 10 s in the hardware."""
+
+STARTED: Final = (0.0, 15.0)
+"""From the fence until the new node starts a guest: its LRM's next round, and ``IDLE`` more if that was idle."""
+
+IDLE: Final = 5.0
+"""What an LRM without guests needs to take its lock."""
