@@ -68,6 +68,8 @@ class Entry:
     """The tests that had their turn, whatever their verdict."""
     sealed: bool = True
     """False for a killed run, which has only its journal."""
+    forecasts: tuple[bool, ...] = ()
+    """For each forecast that the run could check, whether it held."""
 
     @property
     def is_accepted(self) -> bool:
@@ -91,6 +93,7 @@ class Entry:
             "software": dict(self.software),
             "tried": list(self.tried),
             "sealed": self.sealed,
+            "forecasts": list(self.forecasts),
         }
 
     @classmethod
@@ -120,6 +123,7 @@ class Entry:
             software=content["software"],
             tried=tuple(content["tried"]),
             sealed=content["sealed"],
+            forecasts=tuple(content.get("forecasts", ())),
         )
 
 
@@ -161,7 +165,19 @@ def entry(folder: str, lines: list[Line], verdict: Mapping[str, Any]) -> Entry:
         samples=tuple(samples(facts, lines, dicts(verdict.get("tests")))),
         software=software_of(opened.to_json()),
         tried=_tried(lines),
+        forecasts=_forecasts(facts, dicts(verdict.get("tests"))),
     )
+
+
+def _forecasts(facts: Facts, tests: Iterable[Mapping[str, Any]]) -> tuple[bool, ...]:
+    """Return whether each checked forecast held. One that several tests share counts once."""
+    results = {
+        (test.event or test.id, text(forecast.get("fault"))): forecast.get("result")
+        for row in tests
+        if (test := facts.tests.get(text(row.get("id")))) is not None
+        for forecast in dicts(row.get("forecasts"))
+    }
+    return tuple(result == "held" for result in results.values() if result in ("held", "missed"))
 
 
 def _tried(lines: list[Line]) -> tuple[str, ...]:

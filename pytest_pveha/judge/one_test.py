@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from pytest_pveha.judge import endings, fault_findings, recorded, rules
 from pytest_pveha.judge.claims import ClaimVerdict, evaluate
+from pytest_pveha.judge.forecasts import ForecastCheck, checked
 from pytest_pveha.judge.measures.harm import violations
 from pytest_pveha.judge.phases import Phase, phases
 from pytest_pveha.judge.recorded import NOT_THERE
@@ -58,6 +59,7 @@ class TestVerdict:
 
     means: tuple[str, ...] = ()
     """How its nodes were lost, if by a power cut or its stand-in: ``bmc``, ``pdu``, ``operator`` or ``isolation``."""
+    forecasts: tuple[ForecastCheck, ...] = ()
 
     @classmethod
     def of(cls, test: str, title: str, findings: Sequence[Finding], accepted: str = "") -> TestVerdict:
@@ -89,6 +91,7 @@ class TestVerdict:
             ],
             "repaired": list(self.repaired),
             **({"means": list(self.means)} if self.means else {}),
+            **({"forecasts": [forecast.to_json() for forecast in self.forecasts]} if self.forecasts else {}),
         }
 
 
@@ -104,6 +107,8 @@ def judged(test: TestFacts, version: int, levels: Levels) -> TestVerdict:
     if all(claim.verdict == "not proven" for claim in claims) and not any(finding.counts for finding in findings):
         absent = [row.saw for row in test.expects if row.outcome == NOT_THERE and not test.faults]
         findings += [ABSENT(why=saw) for saw in dict.fromkeys(absent) if saw] or [NO_CLAIM()]
+    forecasts = checked(test)
+    findings += [finding for forecast in forecasts for finding in forecast.findings]
     met = some([claim.statement for claim in claims if claim.verdict == "accepted"])
     warnings = in_words(finding for finding in findings if not finding.counts)
     accepted = f"with a warning: {warnings}" if warnings else f"every claim holds: {met}"
@@ -113,6 +118,7 @@ def judged(test: TestFacts, version: int, levels: Levels) -> TestVerdict:
         phases=tuple(phases(test)),
         repaired=tuple(dict.fromkeys(test.repairs)),
         means=tuple(sorted({fault.means for fault in test.faults if fault.means and fault.effect == "yes"})),
+        forecasts=tuple(forecasts),
     )
 
 

@@ -186,6 +186,7 @@ class TestFacts:
     """The newest backup of each guest for which somebody looked for one."""
     scene: SceneLine = field(default_factory=SceneLine)
     """The site right before the first fault, for the rules of every test; see ``judge.rules``."""
+    forecasts: list[kinds.ForecastLine] = field(default_factory=list)
     tasks: list[TaskRecord] | None = None
     """The tasks that the cluster ran; None if nobody asked."""
     failed_tasks: list[str] = field(default_factory=list)
@@ -335,6 +336,7 @@ def _with_event(test: TestFacts, event: TestFacts | None) -> TestFacts:
         claimed_until=event.played_at,
         audits=[*event.audits, *test.audits],
         faults=[*event.faults, *test.faults],
+        forecasts=[*event.forecasts, *test.forecasts],
         closes=[*event.closes, *test.closes] if event.closes and test.closes else [],
         spoilt=[*event.spoilt, *test.spoilt],
     )
@@ -467,6 +469,8 @@ def _take_step(test: TestFacts, data: LineData, mono: int) -> None:
             test.played_at = mono
         case SceneLine() if test.scene == SceneLine():
             test.scene = data
+        case kinds.ForecastLine():
+            test.forecasts.append(data)
         case ExpectLine():
             test.expects.append(data)
         case ClaimLine():

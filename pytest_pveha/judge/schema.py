@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import combinations
 from typing import Any, get_args
 
+from pytest_pveha.judge.forecasts import Result
 from pytest_pveha.judge.measured import Comparison
 from pytest_pveha.judge.phases import NAMES
 from pytest_pveha.judge.verdict import SCHEMA
@@ -124,6 +125,21 @@ def _time() -> dict[str, Any]:
     return {**time, "type": ["object", "null"]}
 
 
+def _forecast() -> dict[str, Any]:
+    result = {"enum": list(get_args(Result))}
+    bounds = {"type": ["array", "null"], "items": _MAYBE_NUMBER, "minItems": 2, "maxItems": 2}
+    guest = {
+        "guest": _TEXT,
+        "nodes": _TEXTS,
+        "node": _TEXT,
+        **dict.fromkeys(("starts", "started", "responds", "responded"), bounds),
+        "why_unchecked": _TEXT,
+        "result": result,
+    }
+    guests = {"type": "array", "items": _object(guest)}
+    return _object({"fault": _TEXT, "lost": _TEXTS, "result": result, "guests": guests})
+
+
 def _test() -> dict[str, Any]:
     return _object(
         {
@@ -151,6 +167,7 @@ def _test() -> dict[str, Any]:
             },
             "repaired": {"type": "array", "items": _TEXT},
             "means": {"type": "array", "items": _TEXT},
+            "forecasts": {"type": "array", "items": _forecast()},
             "phases": {
                 "type": "array",
                 "items": _object(
@@ -158,7 +175,7 @@ def _test() -> dict[str, Any]:
                 ),
             },
         },
-        optional=("repaired", "findings", "means"),
+        optional=("repaired", "findings", "means", "forecasts"),
     )
 
 

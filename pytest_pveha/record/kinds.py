@@ -782,6 +782,28 @@ class SceneLine(LineData):
         return self.canaries.get(sid) or SceneCanary()
 
 
+@model
+class ForecastGuest(Shape):
+    """Where HA will recover a guest, and between which seconds after the fault."""
+
+    nodes: Sequence[str] = ()
+    """Each possible node; none if HA will find no node."""
+    starts: tuple[float, float] | None = None
+    responds: tuple[float, float] | None = None
+    """None if no earlier run has measured its boot."""
+
+
+@model
+class ForecastLine(LineData):
+    """What the next fault will do to the guests of the nodes that it takes away."""
+
+    KIND = "forecast"
+
+    fault: str = ""
+    lost: Sequence[str] = ()
+    guests: Mapping[str, ForecastGuest] = field(default_factory=dict)
+
+
 class TaskRecord(NamedTuple):
     """A task of the cluster, which ran between two moments (mono ns). One for several guests has no id."""
 

@@ -11,7 +11,7 @@ from typing import Any, Final
 from markupsafe import Markup
 
 from pytest_pveha.judge.timeline import ProbeTimeline, TestTimeline
-from pytest_pveha.report import badges, margins, means, svg, words
+from pytest_pveha.report import badges, forecasts, margins, means, svg, words
 from pytest_pveha.report.paths import matrix
 from pytest_pveha.report.timeline import Gap, gaps, worst_probes
 from pytest_pveha.terms import durations, figures
@@ -51,6 +51,7 @@ class _Test:
         test, timeline = self._test, self._timeline
         claims = margins.worst(test["claims"], _MOST_ROWS)
         outages = self._outages()
+        forecast = forecasts.rows(test, self._names)
         accepted = words.word(test["verdict"]) == "accepted" and not test["findings"]
         reason = words.named(test["reason"], self._names)
         return {
@@ -68,6 +69,8 @@ class _Test:
             "claims": [self._claim(claim) for claim in claims],
             "more_claims": len(test["claims"]) - len(claims),
             "claims_charts": self._claims_charts(),
+            "forecast": forecast[:_MOST_ROWS],
+            "more_forecast": max(0, len(forecast) - _MOST_ROWS),
             "phases": self._phases(),
             "phases_chart": self._phases_chart(),
             "lanes_chart": self._lanes_chart(),

@@ -1,4 +1,4 @@
-"""What stands between a test and its faults: the consent, the interlock, and the notice to the site's people."""
+"""What stands between a test and its faults: the consent, the interlock, the notice to people, and the forecast."""
 
 from __future__ import annotations
 
@@ -11,10 +11,14 @@ from pytest_pveha.errors import (
     NotMet,
     SiteError,
 )
+from pytest_pveha.faults.crash import KernelCrash
 from pytest_pveha.faults.fault import Fault, Reach
 from pytest_pveha.faults.safety.interlock import SiteSurvey, interlock, losses
 from pytest_pveha.faults.safety.objections.survey import Terms
+from pytest_pveha.forecast.before_fault import Forecaster
+from pytest_pveha.forecast.track_record import measured
 from pytest_pveha.handles.rack_operator import call
+from pytest_pveha.history import History
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
@@ -24,6 +28,7 @@ from pytest_pveha.passes import one_pass
 from pytest_pveha.record.kinds import Note
 from pytest_pveha.run.gate import Gate, site_terms
 from pytest_pveha.run.permission import Permission
+from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.tasks import task_type
 
 PASSES = 60.0
@@ -44,7 +49,8 @@ def _nobody_works(observer: Observer) -> Answer:
 class Guard:
     """Decides for one run whether a fault may be injected now."""
 
-    def __init__(self, inventory: InventoryFile, observer: Observer, permission: Permission) -> None:
+    def __init__(self, inventory: InventoryFile, observer: Observer, permission: Permission, history: History) -> None:
+        self._forecaster = Forecaster(observer.site, measured(history))
         self._inventory = inventory
         self._observer = observer
         self._permission = permission
@@ -97,6 +103,22 @@ class Guard:
             except SiteError as error:
                 Note(str(error)).write_to(self._observer.write)
                 self._observer.tell("", str(error))
+
+    def forecast(self, fault: Fault, name: str, standing: Sequence[Reach]) -> None:
+        """Write the forecast for a fault that takes known nodes away without warning, and leaves the rest to HA."""
+        reach = fault.reach
+        orderly = fault.family == "maintenance" or reach.guests.moved_by_operator
+        open_ended = reach.sides or reach.quorum.intended or reach.act.undone_by
+        if not reach.nodes or orderly or open_ended or not self._observer.site.cluster.proxmox:
+            return
+        lives_on = ha_timers.RESET if fault.family == "process" and not isinstance(fault, KernelCrash) else 0.0
+        try:
+            line = self._forecaster.line(name, reach.nodes, lives_on=lives_on, alone=not standing)
+        except SiteError as error:
+            Note(f"no forecast for {name}: {error}").write_to(self._observer.write)
+            return
+        if line.guests:
+            line.write_to(self._observer.write)
 
     def _survey(self, reach: Reach) -> SiteSurvey:
         """Return a survey of the site. HA services that are on their way get a minute to arrive first."""

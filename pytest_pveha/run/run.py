@@ -191,7 +191,7 @@ class Run:
                 f"{self.declared.model.cluster.name!r}: wrong endpoint, or wrong inventory. Nothing was touched."
             )
         self._permission = Permission(self.declared, self.found)
-        self.guard = Guard(self.declared, self.observer, self._permission)
+        self.guard = Guard(self.declared, self.observer, self._permission, plan.history)
         with self._shared.open():
             versions = self.site.nodes.answering(
                 lambda node: self.site.cluster.versions(self.clock.deadline(READ), node.name)

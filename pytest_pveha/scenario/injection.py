@@ -90,6 +90,9 @@ class Guarding(Protocol):
     def announce(self, fault: Fault) -> None:
         """Tell people which nodes the fault takes away."""
 
+    def forecast(self, fault: Fault, name: str, standing: Sequence[Reach]) -> None:
+        """Write into the journal what will become of the guests of those nodes."""
+
 
 class Injection:
     """The faults of one test.
@@ -152,6 +155,8 @@ class Injection:
                     trial = request.trial or request.make
                     self._try_first(trial, f"{name}-trial", unattended=fault.reach.quorum.intended)
                     self._guard.interlock(fault.reach, self._session.standing)  # the trial took minutes
+                if request.dies:
+                    self._guard.forecast(fault, name, standing)
                 with self._session.injected(fault, name, at_most=request.at_most, grace=request.grace):
                     self._watch.ledger.calmly(after=DIES_LATER if fault.may_reset else 0)
                     yield

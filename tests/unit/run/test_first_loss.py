@@ -12,6 +12,7 @@ from fake_site import FakeObserver, fake_observer
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.faults.power import PowerCut
+from pytest_pveha.history import History
 from pytest_pveha.run.first_loss import is_first_loss, refused
 from pytest_pveha.run.guard import Guard
 from pytest_pveha.run.run import Run
@@ -68,7 +69,7 @@ def announcing(command: list[str] | None, *, simulated: bool = False) -> tuple[G
     site = SimpleNamespace(name="prod", notify=command)
     inventory: Any = SimpleNamespace(model=SimpleNamespace(site=site), simulated=simulated)
     observer = fake_observer(clock=LiveClock())
-    guard = Guard(inventory, observer, cast("Any", None))
+    guard = Guard(inventory, observer, cast("Any", None), History())
     guard.takes = 1200.0
     return guard, observer
 

@@ -1,0 +1,1 @@
+"""What would happen if a part of the cluster failed now. Method: docs/explanation/forecast.md."""

@@ -1,0 +1,84 @@
+"""Which node HA's cluster resource scheduler (CRS) likes best for one more guest. Pure.
+
+Sources: pve-ha-manager 5.2.0 (Usage/Basic.pm, Static.pm, Dynamic.pm); proxmox-resource-scheduling (scheduler.rs,
+topsis.rs, node.rs).
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from typing import Final
+
+BASIC, STATIC, DYNAMIC = "basic", "static", "dynamic"
+
+_WEIGHTS: Final = (1.0, 2.0, 5.0, 10.0)
+"""Of the nodes' average and highest CPU load, and of their average and highest memory load."""
+_TIE: Final = 1e-9
+
+
+@dataclass(frozen=True, slots=True)
+class Size:
+    """Processors, and bytes of memory. A guest with 0 processors may use all of its node's."""
+
+    cpus: float = 0.0
+    memory: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Load:
+    """What the scheduler counts on a node."""
+
+    size: Size
+    guests: int = 0
+    cpus: float = 0.0
+    memory: int = 0
+
+    def with_guest(self, guest: Size) -> Load:
+        """Return the load with that guest at its full size."""
+        cpus = self.cpus + (guest.cpus or self.size.cpus)
+        return Load(self.size, self.guests + 1, cpus, self.memory + guest.memory)
+
+
+def best_nodes(mode: str, loads: Mapping[str, Load], guest: Size, allowed: Collection[str]) -> list[str]:
+    """Return the allowed node that the scheduler takes; several, sorted by name, if rounding decides between them.
+
+    Args:
+        loads: of all online nodes. Those that aren't allowed change the scores of the others.
+    """
+    if mode == BASIC:
+        return [min(allowed, key=lambda node: (loads[node].guests, node))]
+    scores = _scores(loads, guest)
+    best = max(scores[node] for node in allowed)
+    tied = sorted(node for node in allowed if best - scores[node] < _TIE)
+    # HA breaks a tie by name. But a sum over three or more nodes is rounded differently for each of them.
+    return tied if len(loads) > 2 else tied[:1]
+
+
+def _scores(loads: Mapping[str, Load], guest: Size) -> dict[str, float]:
+    """Score each node by TOPSIS: how near its outcome is to the best of all, and how far from the worst."""
+    now = {node: _shares(load) for node, load in loads.items()}
+    squares = [math.fsum(shares[part] ** 2 for shares in now.values()) for part in (0, 1)]
+    highest = [max(shares[part] for shares in now.values()) for part in (0, 1)]
+    outcomes = []
+    for node, load in loads.items():
+        outcome = []
+        for part, share in enumerate(_shares(load.with_guest(guest))):
+            average = math.sqrt((squares[part] + (share**2 - now[node][part] ** 2)) / len(loads))
+            outcome += [1 + average, 1 + max(highest[part], share)]
+        outcomes.append(outcome)
+    columns = list(zip(*outcomes, strict=True))
+    scales = [weight / math.hypot(*column) for weight, column in zip(_WEIGHTS, columns, strict=True)]
+    best, worst = ([end(column) * scale for column, scale in zip(columns, scales, strict=True)] for end in (min, max))
+    if math.dist(best, worst) < _TIE**1.5:
+        return dict.fromkeys(loads, 0.0)
+    scores = {}
+    for node, outcome in zip(loads, outcomes, strict=True):
+        point = [value * scale for value, scale in zip(outcome, scales, strict=True)]
+        scores[node] = math.dist(point, worst) / (math.dist(point, worst) + math.dist(point, best))
+    return scores
+
+
+def _shares(load: Load) -> tuple[float, float]:
+    return load.cpus / load.size.cpus, load.memory / load.size.memory

@@ -1,0 +1,188 @@
+"""Compare the forecast that the run wrote before a node's loss with what it then saw.
+
+Method: docs/explanation/forecast.md.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import asdict, dataclass
+from typing import Any, Final, Literal
+
+from pytest_pveha.errors import Inconclusive
+from pytest_pveha.judge.measures.durations import recovery
+from pytest_pveha.judge.phases import first_start
+from pytest_pveha.judge.records import SECOND, FaultRecord, TestFacts
+from pytest_pveha.record.kinds import ForecastGuest, ForecastLine, Seen
+from pytest_pveha.terms.durations import duration, span
+from pytest_pveha.terms.finding import Finding, define
+from pytest_pveha.terms.placement import Placement
+
+Result = Literal["held", "missed", "not checked"]
+Bounds = tuple[float, float | None]
+"""Seconds since the fault between which something happened; the second is None if it wasn't seen to happen."""
+
+MISSED: Final = define(
+    "forecast-missed",
+    "the recovery of {subject} differed from the forecast, so the cluster did something that its configuration and "
+    "earlier runs don't explain",
+    "Read “journalctl -u pve-ha-crm” on the CRM master, and the guest's start task on its new node",
+    "warning",
+    verdict="rejected",  # so that no site can raise its level
+)
+
+
+@dataclass(frozen=True, slots=True)
+class GuestCheck:
+    """One guest's forecast beside its measurement. Times are seconds since the fault took effect."""
+
+    guest: str
+    nodes: Sequence[str]
+    starts: tuple[float, float] | None
+    responds: tuple[float, float] | None
+    node: str = ""
+    started: Bounds | None = None
+    responded: Bounds | None = None
+    why_unchecked: str = ""
+
+    @property
+    def _results(self) -> dict[str, Result]:
+        """What was seen, in words → whether the forecast contains it."""
+        results: dict[str, Result] = {}
+        if self.node:
+            expected = " or ".join(self.nodes) or "no node"
+            results[f"HA chose {self.node}, not {expected}"] = "held" if self.node in self.nodes else "missed"
+        for verb, forecast, seen in (("start", self.starts, self.started), ("respond", self.responds, self.responded)):
+            if forecast is not None and seen is not None:
+                low, high = seen
+                what = f"didn't {verb} for {duration(low)}" if high is None else f"{verb}ed after {duration(high)}"
+                results[f"it {what}, not within {span(*forecast)}"] = _compared(forecast, seen)
+        return results
+
+    @property
+    def result(self) -> Result:
+        """It held only if the node and at least one time were seen, and all that was seen fits."""
+        results = list(self._results.values())
+        if "missed" in results:
+            return "missed"
+        return "held" if self.node and results.count("held") > 1 else "not checked"
+
+    @property
+    def misses(self) -> list[str]:
+        return [words for words, result in self._results.items() if result == "missed"]
+
+
+@dataclass(frozen=True, slots=True)
+class ForecastCheck:
+    """The forecast for one fault, beside the measurements."""
+
+    fault: str
+    lost: Sequence[str]
+    guests: Sequence[GuestCheck]
+
+    @property
+    def result(self) -> Result:
+        results = {guest.result for guest in self.guests}
+        return "missed" if "missed" in results else "held" if "held" in results else "not checked"
+
+    @property
+    def findings(self) -> list[Finding]:
+        return [MISSED(guest.guest, "; ".join(guest.misses)) for guest in self.guests if guest.misses]
+
+    def to_json(self) -> dict[str, Any]:
+        """Return its object in verdict.json."""
+        guests = [
+            {key: list(value) if isinstance(value, tuple) else value for key, value in asdict(guest).items()}
+            | {"result": guest.result}
+            for guest in self.guests
+        ]
+        return {"fault": self.fault, "lost": list(self.lost), "result": self.result, "guests": guests}
+
+
+def _compared(forecast: tuple[float, float], seen: Bounds) -> Result:
+    """A measurement that reaches over an end of the forecast holds if most of it lies inside."""
+    (earliest, latest), (low, high) = forecast, seen
+    if low > latest or (high is not None and high < earliest):
+        return "missed"
+    if high is None or 2 * (min(high, latest) - max(low, earliest)) < high - low:
+        return "not checked"
+    return "held"
+
+
+def checked(test: TestFacts) -> list[ForecastCheck]:
+    """Return each forecast of the test whose fault took effect."""
+    faults = {fault.fault: fault for fault in test.faults}
+    checks = []
+    for line in test.forecasts:
+        fault = faults.get(line.fault)
+        if fault is not None and fault.bounds is not None:
+            loss = _Loss(test, line, fault, fault.bounds)
+            guests = [loss.check(sid, forecast) for sid, forecast in line.guests.items()]
+            checks.append(ForecastCheck(line.fault, line.lost, guests))
+    return checks
+
+
+class _Loss:
+    """What was seen after one fault."""
+
+    def __init__(self, test: TestFacts, line: ForecastLine, fault: FaultRecord, bounds: tuple[int, int]) -> None:
+        self._test, self._lost, self._fault, self._bounds = test, line.lost, fault, bounds
+        self._begin = bounds[0] if fault.before is None else fault.before
+        self._upset, self._why = min(self._upsets(), default=(1 << 63, ""))
+
+    def _upsets(self) -> Iterable[tuple[int, str]]:
+        """Yield the moments from which on the cluster is no longer the one of the forecast.
+
+        A node that is back may keep its guests, take them back, or delay the expiry of its lock.
+        """
+        for node in self._lost:
+            for seen in self._since(f"membership/{node}"):
+                if (seen.old, seen.new) == ("offline", "online"):
+                    yield seen.low, f"{node} was back first"
+        for other in self._test.faults:
+            if other.before is not None and other.before > self._begin:
+                yield other.before, "another fault came first"
+
+    def _since(self, what: str) -> list[Seen]:
+        return [seen for seen in self._test.told(what) if seen.high >= self._begin]
+
+    def check(self, sid: str, forecast: ForecastGuest) -> GuestCheck:
+        expected = (sid, tuple(forecast.nodes), forecast.starts, forecast.responds)
+        changes = self._since(f"service/{sid}")
+        placed = next((seen for seen in changes if Placement.of(seen.new).node not in ("", *self._lost)), None)
+        if placed is None or placed.high > self._upset:
+            # the last look that still found it on its lost node
+            waited = self._waited() if placed is None else placed.low if placed.old is not None else None
+            if waited is not None and changes and forecast.starts is not None:
+                still = GuestCheck(*expected, started=self._seconds(min(waited, self._upset), None))
+                if still.misses:
+                    return still
+            return GuestCheck(*expected, why_unchecked=self._why or "HA wasn't seen to recover it")
+        node = Placement.of(placed.new).node
+        return GuestCheck(*expected, node, self._started(sid), self._responded(sid))
+
+    def _waited(self) -> int | None:
+        """Return until when the run watched HA in vain: it heals the fault right after such a wait."""
+        in_vain = any(row.outcome == "not_met" for row in self._test.expects)
+        return self._fault.heal_at if in_vain else None
+
+    def _started(self, sid: str) -> Bounds | None:
+        start = first_start(self._test, sid, self._begin, *self._lost)
+        if start is None or start[0] is None or start[1] > self._upset:
+            return None
+        return self._seconds(start[0], start[1])
+
+    def _responded(self, sid: str) -> Bounds | None:
+        if self._fault is not self._test.fault():
+            return None
+        try:
+            recovered = recovery(self._test, sid)
+        except Inconclusive:
+            return None
+        if (recovered.low if recovered.high is None else recovered.high) > self._upset:
+            return None
+        return self._seconds(recovered.low, recovered.high)
+
+    def _seconds(self, low: int, high: int | None) -> Bounds:
+        first, last = self._bounds
+        return round((low - last) / SECOND, 3), None if high is None else round((high - first) / SECOND, 3)
