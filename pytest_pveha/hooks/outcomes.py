@@ -8,7 +8,7 @@ from typing import Any, TypeGuard
 import pytest
 
 from pytest_pveha.errors import PreflightRefused, PvehaError, SiteError
-from pytest_pveha.faults.safety.forecast import Forecast
+from pytest_pveha.faults.safety.dry_run import DryRun
 from pytest_pveha.hooks.interruptions import Interruptions
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.selected_tests import SelectedTests, suite_tests
@@ -164,7 +164,7 @@ class Outcomes:
             raise
         self._foresee(run, test)
         inventory, scene = run.declared, found_scene(run.declared, run.found)
-        ask = Forecast(run.observer, run.guard.terms).objections
+        ask = DryRun(run.observer, run.guard.terms).objections
         known = Knowledge(
             inventory,
             run.asked.history,

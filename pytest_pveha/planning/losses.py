@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from pytest_pveha.faults.safety.forecast import Forecast
+from pytest_pveha.faults.safety.dry_run import DryRun
 from pytest_pveha.faults.safety.objections.ourselves import NO_PRIVILEGE
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.observer import Observer
@@ -21,10 +21,10 @@ def ask_losses(inventory: InventoryFile, observer: Observer) -> Iterator[Preflig
 
     Doesn't check which guests may go down with a node: the consent decides that, and the plan lists it for each test.
     """
-    reaches, forecast = node_losses(inventory), Forecast(observer, site_terms(inventory))
+    reaches, dry_run = node_losses(inventory), DryRun(observer, site_terms(inventory))
     nodes_of: dict[Finding, list[str]] = {}
     for name, reach in reaches.items():
-        for finding in forecast.objections(reach):
+        for finding in dry_run.objections(reach):
             if finding.code != NO_PRIVILEGE.name:  # the answers about our token cover that
                 nodes_of.setdefault(finding, []).append(name)
     for finding, nodes in nodes_of.items():

@@ -15,7 +15,7 @@ import pytest
 
 from pytest_pveha.clock import Clock, LiveClock
 from pytest_pveha.errors import PvehaError, SiteError, UnsafeTarget
-from pytest_pveha.faults.safety.forecast import Forecast
+from pytest_pveha.faults.safety.dry_run import DryRun
 from pytest_pveha.faults.shutdown import CleanPowerOff
 from pytest_pveha.history import History, plain
 from pytest_pveha.inventory import InventoryFile, consent_refusal
@@ -461,7 +461,7 @@ class Preview:
 
 def _learn(inventory: InventoryFile, history: History, observer: Observer, scene: PlanScene, gate: Gate) -> Knowledge:
     """Return knowledge that asks the site each question once."""
-    objections = Forecast(observer, site_terms(inventory, gate)).objections
+    objections = DryRun(observer, site_terms(inventory, gate)).objections
     return Knowledge(
         inventory,
         history,

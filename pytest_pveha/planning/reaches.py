@@ -10,7 +10,7 @@ from pytest_pveha.faults.fault import Act, CephLoss, GuestLoss, QuorumLoss, Reac
 from pytest_pveha.faults.isolation import Isolation
 from pytest_pveha.faults.maintenance import Maintenance
 from pytest_pveha.faults.network import Partition, QdeviceLoss
-from pytest_pveha.faults.safety.forecast import NOTHING
+from pytest_pveha.faults.safety.dry_run import NOTHING
 from pytest_pveha.faults.shutdown import CleanPowerOff, CleanReboot
 from pytest_pveha.run.first_loss import losses
 from pytest_pveha.run.plan import PlanScene

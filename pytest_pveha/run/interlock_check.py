@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.faults.fault import Reach
-from pytest_pveha.faults.safety.forecast import NOTHING, Forecast
+from pytest_pveha.faults.safety.dry_run import NOTHING, DryRun
 from pytest_pveha.faults.safety.objections.codes import Cause, cause_of
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.answer import Answer, wrong, yes
@@ -39,8 +39,8 @@ def interlock_check(inventory: InventoryFile) -> Check:
     terms = replace(site_terms(inventory), permitted=inventory.permitted, never_touch=inventory.never_touch)
 
     def ask(observer: Observer) -> Answer:
-        forecast = Forecast(observer, terms)
-        found = (finding for reach in node_losses(inventory).values() for finding in forecast.objections(reach))
+        dry_run = DryRun(observer, terms)
+        found = (finding for reach in node_losses(inventory).values() for finding in dry_run.objections(reach))
         return answer_of(list(dict.fromkeys(found)), consented=consented)
 
     return Check("interlock", TITLE, "Run “pveha plan” to see which tests would be refused", ask)

@@ -19,7 +19,7 @@ SHARED = (
 """The answers of a survey that are the same for every fault."""
 
 
-class Forecast:
+class DryRun:
     """The interlock's objections to faults that aren't injected yet."""
 
     def __init__(self, observer: Observer, terms: Terms) -> None:
