@@ -16,8 +16,9 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         "answer",
         help="answer a question that a run asks an operator",
         description=(
-            "A run that needs a cord unplugged asks an operator and waits. With RUN alone, its open questions are "
-            "listed. The first answer counts. Exit code 0: answered, or listed; 1: no run waits for that answer."
+            "A run that needs a power cable unplugged asks an operator and waits. With RUN alone, its open "
+            "questions are listed. The first answer counts. Exit code 0: answered, or listed; 1: no run waits for "
+            "that answer."
         ),
     )
     parser.add_argument("asks", metavar="RUN", help="the run's id, or its folder")
@@ -93,7 +94,7 @@ def _elsewhere(inventory: Path, run: str, step: str | None) -> int:
 
 def _too_late(run: str, step: str) -> int:
     say(
-        f"run {run} isn't waiting for {step}: it never asked, or the question is closed. Leave all cords plugged in, "
-        f"or plug them back in; to list open questions, type: pveha answer {run}"
+        f"run {run} isn't waiting for {step}: it never asked, or the question is closed. Leave all power cables "
+        f"plugged in, or plug them back in; to list open questions, type: pveha answer {run}"
     )
     return NOBODY_ASKS

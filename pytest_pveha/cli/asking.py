@@ -62,7 +62,7 @@ def ask_site(inventory: InventoryFile) -> Generator[PreflightAnswer, None, None]
                 yield from _predictions(inventory, observer)
             else:
                 title = f"The {len(CHECKS)} readiness checks"
-                yield PreflightAnswer("cant_tell", title, "not run, because no API endpoint answered")
+                yield PreflightAnswer("cant_tell", title, "not run, because no API endpoint responded")
         with one_pass(site.clock):
             yield from ask_backups(observer)
         yield from ask_papers(inventory, date_of(site.clock), partial(declared_key, inventory))

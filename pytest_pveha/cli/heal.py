@@ -18,7 +18,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         "heal",
         help="heal what a killed run left broken",
         description="Undoes every fault that earlier runs left on this site, then waits until the site is as it was "
-        "found. It can be repeated. Exit code 0: healed, or nothing to heal; 6: the site does not answer; 7: not "
+        "found. It can be repeated. Exit code 0: healed, or nothing to heal; 6: the site does not respond; 7: not "
         "healed.",
     )
     site = parser.add_mutually_exclusive_group(required=True)

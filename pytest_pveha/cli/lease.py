@@ -15,7 +15,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         "lease",
         help="show, or break, a run's lease of a cluster",
         description="A destructive run holds its cluster by a directory in the cluster file system, which every "
-        "controller sees. Exit code 0: no run holds it; 1: a run does; 6: the site doesn't answer.",
+        "controller sees. Exit code 0: no run holds it; 1: a run does; 6: the site doesn't respond.",
     )
     parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the site's inventory")
     parser.add_argument(

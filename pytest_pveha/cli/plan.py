@@ -19,7 +19,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
             "long, which guests go down, which consent each test needs and whether it is granted now. No test is run; "
             "the site is only read, and a simulated one that is not running is started for the plan and ended again. "
             "Exit code 0: every test is granted; 1: some will or may be refused, or are known to fail; 4: the "
-            "inventory or a test cannot be used; 5: no test is selected; 6: the site does not answer."
+            "inventory or a test cannot be used; 5: no test is selected; 6: the site does not respond."
         ),
     )
     parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the site's inventory")

@@ -225,7 +225,7 @@ def _tell(site: Embedded, inventory: InventoryFile, speed: float) -> None:
     for guest in site.inventory.model.guests:
         for probe in guest.probes:
             if probe.tcp is not None:
-                say(f"{guest.id} answers at {probe.tcp.host}:{probe.tcp.port} (TCP)")
+                say(f"{guest.id} responds at {probe.tcp.host}:{probe.tcp.port} (TCP)")
     inside = (site.runtime / "forwards").read_text(encoding="utf-8").partition(" ")[0]
     options = {
         "--forwards": "forwards",

@@ -101,7 +101,7 @@ def _shell(access: Access, node: str, address: str, draft: Draft, clock: Clock) 
         key = host_key(host, port, clock, clock.deadline(CONTACT))
     except SiteError as error:
         draft.unread["nodes", node, "ssh"] = str(error)
-        why = "SSH did not answer; write host_key instead, as ssh-keyscan prints it"
+        why = "SSH did not respond; write host_key instead, as ssh-keyscan prints it"
         draft.put("nodes", node, "ssh", "known_hosts", value="~/.ssh/known_hosts", guess=why)
     else:
         draft.put("nodes", node, "ssh", "host_key", value=key)

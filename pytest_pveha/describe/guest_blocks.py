@@ -109,7 +109,7 @@ def _probes(source: Source, draft: Draft, sid: str, addresses: list[str], door: 
         probes.append({"agent": True})
     if not probes:
         probes.append({"agent": True})
-        guess = "nothing answers there now; name the port that its users need"
+        guess = "nothing responds there now; name the port that its users need"
     elif not guess:
         guess = "it has no open port that this machine reaches; name the port that its users need"
     draft.put("guests", sid, "probes", value=probes, guess=guess)

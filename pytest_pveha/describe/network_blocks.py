@@ -155,9 +155,9 @@ def _bmc(source: Source, draft: Draft, name: str, lan: dict[str, str]) -> None:
         if redfish and pin:
             port = {"port": redfish[1]} if redfish[1] != REDFISH_PORT else {}
             block = {"driver": "redfish", "address": redfish[0], **port, "fingerprint": pin}
-            guess = "it answers by HTTPS, and not by IPMI"
+            guess = "it responds by HTTPS, and not by IPMI"
         else:
-            guess = "this machine gets no answer from it"
+            guess = "this machine gets no response from it"
     login = {"user": access.bmc_user or "pveha", "password": access.bmc_password}
     draft.put("nodes", name, "bmc", value={**block, **login})
     if not access.bmc_user:

@@ -53,8 +53,8 @@ class BondMemberLoss(Fault):
             raise PreflightRefused(f"{self.member} of {self.bond} on {self.node} has no link already; nothing to lose")
         if not bond.partner:
             raise PreflightRefused(
-                f"{self.bond} of {self.node} negotiates ({bonds.LACP}) and nobody answers: which of its members would "
-                f"carry cannot be told; configure LACP on the switch"
+                f"{self.bond} of {self.node} negotiates ({bonds.LACP}) and the switch doesn't respond: which of its "
+                f"members would carry cannot be told; configure LACP on the switch"
             )
         if not any(bond.carries(other) for other in bond.members if other.name != self.member):
             raise PreflightRefused(

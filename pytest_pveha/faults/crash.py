@@ -115,7 +115,7 @@ class KernelCrash(Fault):
         if answers(observer, _ours(observer, self.node)):
             observer.boot_id(_ours(observer, self.node))
             if not booted_anew(observer, _ours(observer, self.node)):
-                return no(f"{self.node} still answers")
+                return no(f"{self.node} still responds")
             return yes(
                 f"{self.node} has booted anew; {_settings(observer, self.node)}",
                 observer.change(f"answering/{self.node}") or observer.change(f"boot_id/{self.node}"),
@@ -477,4 +477,4 @@ def _answers_us(observer: Observer, name: str) -> Answer:
     if _is_dark(observer, name):
         return no(f"{name} is silent")
     observer.boot_id(node)
-    return yes(f"{name} answers")
+    return yes(f"{name} responds")

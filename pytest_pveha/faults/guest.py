@@ -95,7 +95,7 @@ class GuestKilled(Fault):
         moved = (_places(guest) for guest in observer.site.guests if guest.sid == self.sid and guest.moved)
         places = next(moved, self.places)
         silent = set(places) - set(answering(observer.site.clock, places))
-        return no(f"{answer.saw} and does not answer at {_listed(silent)}") if silent else answer
+        return no(f"{answer.saw} and does not respond at {_listed(silent)}") if silent else answer
 
 
 @verb
@@ -217,7 +217,7 @@ class BridgeDown(Fault):
     kind = "bridge-down"
     family = "guest"
     danger = Danger.NETWORK
-    undo = "on the node: ip link set dev CARD up"
+    undo = "on the node: ip link set dev NIC up"
     takes = 140.0
     hits = "sid"
 
@@ -236,7 +236,7 @@ class BridgeDown(Fault):
         _started_there(observer, self.sid, self.node)
         cards = _cards(observer, self.node, self.sid)
         if not self.cards or set(self.cards) != set(cards):
-            raise PreflightRefused(f"{self.sid} has no network card on {self.node} that could be set down")
+            raise PreflightRefused(f"{self.sid} has no NIC on {self.node} that could be set down")
         if down := [card for card, up in cards.items() if not up]:
             raise PreflightRefused(f"{', '.join(down)} of {self.sid} is down already")
         _answers(observer, self.sid, self.places)
@@ -251,8 +251,8 @@ class BridgeDown(Fault):
     def took_effect(self, observer: Observer) -> Answer:
         """Whether the guest no longer answers us."""
         if open_places := answering(observer.site.clock, self.places):
-            return no(f"{self.sid} still answers at {_listed(open_places)}")
-        return yes(f"{self.sid} answers nowhere any more")
+            return no(f"{self.sid} still responds at {_listed(open_places)}")
+        return yes(f"{self.sid} responds nowhere any more")
 
     def heal(self, observer: Observer) -> None:
         for card in sorted(_cards(observer, self.node, self.sid)):
@@ -261,7 +261,7 @@ class BridgeDown(Fault):
 
     def healed(self, observer: Observer) -> Answer:
         down = [card for card, up in _cards(observer, self.node, self.sid).items() if not up and card in self.cards]
-        return no(f"{', '.join(down)} of {self.sid} is down") if down else yes(f"no card of {self.sid} is down")
+        return no(f"{', '.join(down)} of {self.sid} is down") if down else yes(f"no NIC of {self.sid} is down")
 
 
 @verb
@@ -308,7 +308,7 @@ def _answers(observer: Observer, sid: str, places: tuple[tuple[str, int], ...]) 
     if not places:
         raise PreflightRefused(f"{sid} has no probe in the inventory that could see it go; add guests.probes")
     if silent := set(places) - set(answering(observer.site.clock, places)):
-        raise PreflightRefused(f"{sid} does not answer at {_listed(silent)} now, so nothing was broken")
+        raise PreflightRefused(f"{sid} does not respond at {_listed(silent)} now, so nothing was broken")
 
 
 def _listed(places: Iterable[tuple[str, int]]) -> str:

@@ -129,7 +129,7 @@ def without_mains(observer: Observer, node: Node, view: View) -> Answer:
 def has_left(observer: Observer, node: Node, view: View) -> Answer:
     """Whether the node is silent on all its addresses, and no member in that view."""
     if open_ports := answering(observer.site.clock, node.addresses):
-        return no(f"{node.name} still answers at {', '.join(f'{host}:{port}' for host, port in open_ports)}")
+        return no(f"{node.name} still responds at {', '.join(f'{host}:{port}' for host, port in open_ports)}")
     if view.membership is None:
         return view.unseen()
     if view.membership.online.get(node.name):
@@ -145,7 +145,7 @@ def dark_bmc(node: Node, chassis: str) -> Answer:
     """
     if chassis not in ("none", "silent"):
         return no(
-            f"the BMC of {node.name} still answers (chassis {chassis}): another feed, or the wrong outlet or cord?"
+            f"the BMC of {node.name} still responds (chassis {chassis}): another feed, or the wrong outlet or cable?"
         )
     return yes(f"{node.name} is silent, its BMC too ({chassis}), and it left the membership")
 
@@ -176,6 +176,6 @@ def has_mains(observer: Observer, node: Node) -> Answer:
     """Whether the BMC says on or, without a BMC, the node answers."""
     if node.bmc is None:
         open_ports = answering(observer.site.clock, node.addresses)
-        return yes(f"{node.name} answers again") if open_ports else no(f"{node.name} answers nowhere yet")
+        return yes(f"{node.name} responds again") if open_ports else no(f"{node.name} responds nowhere yet")
     on = node.bmc.fresh_power_state(observer.site.clock.deadline(BMC)).on
     return yes(f"the BMC of {node.name} says on") if on else no(f"the BMC of {node.name} says off")

@@ -103,7 +103,7 @@ class PowerCut(Fault):
             observer.look()  # gives the membership's loss a lower bound
             site.clock.sleep(TWICE)
         if open_ports := answering(site.clock, node.addresses):
-            return no(f"{self.node} still answers at {', '.join(f'{host}:{port}' for host, port in open_ports)}")
+            return no(f"{self.node} still responds at {', '.join(f'{host}:{port}' for host, port in open_ports)}")
         view = observer.look()
         if view.membership is None:
             return view.unseen()

@@ -32,8 +32,8 @@ class CordPulled(Fault):
     means = "operator"
     danger = Danger.POWER
     undo = (
-        "an operator plugs all power cords of the node in again, and those of any other node without power, and "
-        "switches the node on if it stays off; no operator pulls a cord any more, whatever a terminal says"
+        "an operator plugs all power cables of the node in again, and those of any other node without power, and "
+        "switches the node on if it stays off; no operator pulls a power cable any more, whatever a terminal says"
     )
     takes = 480.0
     news = POWER_LOST
@@ -59,20 +59,22 @@ class CordPulled(Fault):
         """
         node = observer.site.nodes[self.node]
         if node.operator is None:
-            raise PreflightRefused(f"no operator can pull the cord of {self.node}; add nodes.{self.node}.operator")
+            raise PreflightRefused(
+                f"no operator can pull the power cable of {self.node}; add nodes.{self.node}.operator"
+            )
         place = "" if node.room == node.name else f" (room: {node.room})"
-        text = f"go to {self.node}{place}, find ALL its power cords, touch nothing yet, and say when you stand there."
+        text = f"go to {self.node}{place}, find ALL its power cables, touch nothing yet, and say when you stand there."
         ask_operator(observer, self._step("ready"), text, node.operator)
 
     def preflight(self, observer: Observer) -> None:
         node = observer.site.nodes[self.node]
         if not answers(observer, node):
-            raise PreflightRefused(f"{self.node} is silent already, so no operator is asked to pull its cord")
+            raise PreflightRefused(f"{self.node} is silent already, so no operator is asked to pull its power cable")
         chassis = note_bmc(observer, node)
         if chassis not in ("on", "none"):
             raise PreflightRefused(
                 f"the BMC of {self.node} must say that the chassis is on, and is {chassis}; no operator is asked to "
-                f"pull its cord"
+                f"pull its power cable"
             )
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
@@ -82,7 +84,7 @@ class CordPulled(Fault):
     def inject(self, observer: Observer) -> None:
         """Ask the operator to pull the cords. Return when they say so or the node is seen to be dead."""
         operator = self._operator(observer)
-        text = f"pull ALL power cords of {self.node} now, and leave them out until you are asked to put them in."
+        text = f"pull ALL power cables of {self.node} now, and leave them out until you are asked to put them in."
         observer.questions.put(self._step("pull"), text, operator, operator.answer_within, harmful=True)
         looked = observer.site.clock.now().mono
 
@@ -91,12 +93,12 @@ class CordPulled(Fault):
             node, now = observer.site.nodes[self.node], observer.site.clock.now().mono
             lives = answers(observer, node)
             if lives and now - looked < LOOK:
-                return no(f"{self.node} lives, and no operator says that its cord is pulled")
+                return no(f"{self.node} lives, and no operator says that its power cable is pulled")
             looked = now
             view = self._look(observer)
             return no(f"{self.node} lives") if lives else without_mains(observer, node, view)
 
-        until_done(observer, self._step("pull"), operator, f"pull the cord of {self.node}", dead)
+        until_done(observer, self._step("pull"), operator, f"pull the power cable of {self.node}", dead)
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether the node and its BMC are silent, and the node left the membership.
@@ -108,7 +110,7 @@ class CordPulled(Fault):
         answers(observer, node)
         answer = without_mains(observer, node, self._look(observer))
         if answer.verdict == "no":
-            return no(f"{answer.saw}; is one of its cords still in?")
+            return no(f"{answer.saw}; is one of its power cables still in?")
         if answer.verdict != "yes":
             return answer
         observer.questions.settle(self._step("pull"))
@@ -121,11 +123,11 @@ class CordPulled(Fault):
         """Tell operators which cords to plug in, and switch the node on at its BMC if it has power and stays off."""
         node, operator = observer.site.nodes[self.node], self._operator(observer)
         if owed(observer, self._step("pull")) or not answering(observer.site.clock, node.addresses):
-            text = f"put ALL power cords of {self.node} in again, and leave them in from now on."
+            text = f"put ALL power cables of {self.node} in again, and leave them in from now on."
             observer.questions.remind(self._step("plug"), text, operator, operator.answer_within)
         for other in self._others_without_power(observer):
             dark = f"{other.name} is silent{', with its BMC' if other.bmc else ''}, and was not to be"
-            text = f"{dark}: put ALL its power cords in again."
+            text = f"{dark}: put ALL its power cables in again."
             at = other.operator or operator
             observer.questions.remind(self._step(f"plug-{other.name.lower()}"), text, at, at.answer_within)
         switch_on(observer, node)
@@ -138,16 +140,14 @@ class CordPulled(Fault):
         """
         observer.questions.hear()
         if dark := self._others_without_power(observer):
-            return no(
-                f"{', '.join(other.name for other in dark)} has no power either: its cords are to be put in again"
-            )
+            return no(f"{', '.join(other.name for other in dark)} has no power either: plug its power cables in again")
         answer = has_mains(observer, observer.site.nodes[self.node])
         if answer.verdict != "yes" or not owed(observer, self._step("pull")):
             return answer
         answered = observer.questions.said(self._step("plug"))
         if answered is None or answered.word != "done":
-            return no(f"{answer.saw}, and no operator has said that all its power cords are in and stay in")
-        return yes(f"{answer.saw}, and {answered.user} says that all its power cords are in")
+            return no(f"{answer.saw}, and no operator has said that all its power cables are in and stay in")
+        return yes(f"{answer.saw}, and {answered.user} says that all its power cables are in")
 
     def _step(self, word: str) -> str:
         """Return the name of one of this fault's questions."""
@@ -167,8 +167,8 @@ class CordPulled(Fault):
             if not wrong:
                 raise
             raise WrongMachine(
-                f"{', '.join(sorted(wrong))} lost its power when the cord of {self.node} was to be pulled, and "
-                f"{self.node} lives: the wrong machine's cord, so nothing is proven. Label the cords",
+                f"{', '.join(sorted(wrong))} lost its power when the power cable of {self.node} was to be pulled, and "
+                f"{self.node} lives: the wrong machine's power cable, so nothing is proven. Label the power cables",
                 wrong,
             ) from harm
 

@@ -162,7 +162,9 @@ def _reset(observer: Observer, node: Node, tag: str) -> str:
         text = f"unless it has started again, press the reset button of {node.name} or switch it off and on."
         observer.questions.remind(f"{tag.split('-', 2)[2]}-reset", text, node.operator, node.operator.answer_within)
         return "its operator was asked to reset it"
-    raise Unreachable(f"{node.name} doesn't answer, and has no bmc, pdu or operator in the inventory; reset it by hand")
+    raise Unreachable(
+        f"{node.name} doesn't respond, and has no bmc, pdu or operator in the inventory; reset it by hand"
+    )
 
 
 def _resets_itself(observer: Observer, node: Node) -> bool:

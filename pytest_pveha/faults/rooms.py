@@ -130,7 +130,7 @@ class RoomPowerCut(Fault):
             clock.sleep(TWICE)
         for name in self.nodes:
             if open_ports := answering(clock, site.nodes[name].addresses):
-                return no(f"{name} still answers at {', '.join(f'{host}:{port}' for host, port in open_ports)}")
+                return no(f"{name} still responds at {', '.join(f'{host}:{port}' for host, port in open_ports)}")
         view = observer.look()
         if view.membership is None:
             return view.unseen()

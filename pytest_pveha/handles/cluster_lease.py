@@ -139,7 +139,7 @@ class ClusterLease:
                 trouble = error
                 continue
             raise SiteBusy(f"this cluster is no longer ours: its lease is held by {holder or 'no run'}")
-        raise trouble or SiteError("no node answers")
+        raise trouble or SiteError("no node responds")
 
     def give_back(self) -> None:
         """Release the lease if it is ours."""

@@ -125,8 +125,8 @@ class FencePath:
         took = (result.answered_at.mono - result.asked_at.mono) / SECOND
         if result.exit_status in (TIMED_OUT, _KILLED) or _silence(words[0], result.exit_status, err, took):
             raise ProtocolError(
-                f"node {self.peer.name}: the BMC of {self.target} did not answer the power command ({said}); it may "
-                "have been carried out"
+                f"node {self.peer.name}: the BMC of {self.target} did not respond to the power command ({said}); "
+                "it may have been carried out"
             )
         return said
 
@@ -142,7 +142,7 @@ class FencePath:
         silent = status == TIMED_OUT or (not power and _silence(words[0], status, err, took))
         missing = {NO_SUCH_TOOL: words[0], NOT_INSTALLED: self._commands.program}.get(status, "")
         if status == TIMED_OUT:
-            trouble = f"no answer in {seconds} s"
+            trouble = f"no response in {seconds} s"
         elif missing:
             trouble = f"{missing} is not installed there"
         else:

@@ -176,8 +176,9 @@ def _release(site: Site, ended: set[str], tell: Tell, *, others: bool) -> bool:
     if holder.run not in ended:
         if left := may_live(site, holder):
             tell(
-                f"{holder} has this cluster for {left} s more and may be alive, so no other run can begin: wait until "
-                f"it has ended, end it with `pveha stop`, or, if that machine is dead, `pveha lease INVENTORY --break`"
+                f"{holder} has this cluster for {left} s more and may still be running, so no other run can "
+                f"begin: wait until it has ended, end it with `pveha stop`, or, if that machine is dead, "
+                "`pveha lease INVENTORY --break`"
             )
             return False
         tell(f"{holder} has ended and still held this cluster: it is released, so the next run can begin")
@@ -237,8 +238,8 @@ def _refuse_living(site: Site, ours: set[str]) -> None:
         return
     if left := may_live(site, holder):
         raise SiteBusy(
-            f"{holder} has this cluster for {left} s more and may be alive: end it with `pveha stop`, or, if that "
-            f"machine is dead, break its lease with `pveha lease INVENTORY --break` and heal again"
+            f"{holder} has this cluster for {left} s more and may still be running: end it with `pveha stop`, or, "
+            f"if that machine is dead, break its lease with `pveha lease INVENTORY --break` and heal again"
         )
 
 

@@ -344,7 +344,7 @@ def real_site_is_complete(inventory: Inventory) -> Iterator[InventoryFinding]:
     for index, guest in enumerate(inventory.guests):
         if not guest.probes:
             yield InventoryFinding(
-                ("guests", index, "probes"), f"is missing; expected at least one way to see it answer{tail}"
+                ("guests", index, "probes"), f"is missing; expected at least one way to see it respond{tail}"
             )
         for number, probe in enumerate(guest.probes):
             if probe.tcp and probe.tcp.host is None:

@@ -175,9 +175,9 @@ def answers_inside(copy: RestoredCopy) -> Condition:
             observer.site.inside(copy.sid, copy.node).ping()
         except AgentAway as away:
             return cant_tell(str(away)) if NO_AGENT in str(away) else no(str(away))
-        return yes(f"{copy.sid} answers inside")
+        return yes(f"{copy.sid} responds inside")
 
-    return Condition(f"the copy of {copy.of.sid} answers inside", ask)
+    return Condition(f"the copy of {copy.of.sid} responds inside", ask)
 
 
 # --- kept apart ------------------------------------------------------------------------------------------------------

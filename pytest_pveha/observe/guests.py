@@ -42,7 +42,7 @@ def runs_on(guest: Guest, node: Node) -> Condition:
 )
 def answers(guest: Guest) -> Condition:
     """The guest has answered every probe for ten seconds."""
-    return Condition(f"{guest.sid} answers", ha.answering(Guests([guest])).ask)
+    return Condition(f"{guest.sid} responds", ha.answering(Guests([guest])).ask)
 
 
 @expectation(

@@ -437,11 +437,11 @@ def answering(guests: Guests) -> Condition:
             elif now - since < LASTING * SECOND:
                 young.append(guest.sid)
         if bad:
-            return no(f"no answer from {', '.join(bad)}{_places(observer, bad)}{'; '.join(['', *reasons])}")
+            return no(f"no response from {', '.join(bad)}{_places(observer, bad)}{'; '.join(['', *reasons])}")
         if young:
-            return no(f"{', '.join(young)} answers for less than {LASTING:g} s")
+            return no(f"{', '.join(young)} responds for less than {LASTING:g} s")
         if unseen:
             return cant_tell(f"{', '.join(unseen)} could not be asked{'; '.join(['', *reasons])}")
-        return yes(f"{len(guests)} guests answer")
+        return yes(f"{len(guests)} guests respond")
 
-    return Condition(f"{len(guests)} guests answer again", ask)
+    return Condition(f"{len(guests)} guests respond again", ask)

@@ -52,7 +52,7 @@ def silent(victim: Node) -> Condition:
             if victim.addresses[0][1] == SSH:
                 break
             observer.site.clock.sleep(HALF_A_PERIOD)
-        return no(f"{victim.name} lives on: it answers")
+        return no(f"{victim.name} lives on: it responds")
 
     return Condition(f"node {victim.name} falls silent", ask, closely=True)
 
@@ -71,7 +71,7 @@ def reset(victim: Node) -> Condition:
         now = observer.boot_id(victim)
         if booted_anew(observer, victim):
             return yes(f"{victim.name} was reset: its boot id is {now}")
-        return no(f"{victim.name} was not reset: it answers, and its boot id is the same")
+        return no(f"{victim.name} was not reset: it responds, and its boot id is the same")
 
     return Condition(f"node {victim.name} is reset", ask)
 

@@ -283,13 +283,13 @@ HEADLINES = {
             early=True,
         ),
         Headline(  # Linux 6.1, drivers/ata/libata-eh.c, block/blk-core.c, fs/buffer.c
-            "disk-retries", "a disk answered late or wrongly, or its cable is bad", ("kernel",),
+            "disk-retries", "a disk responded late or wrongly, or its cable is bad", ("kernel",),
             r"exception Emask 0x|hard resetting link|"
             rf"(?:(?:critical medium|device offline) error,|Buffer I/O error on) dev(?:ice)? (?!{_NO_DISK})",
             early=True,
         ),
         Headline(  # Linux 6.1, drivers/nvme/host/pci.c; 6.17 has "I/O tag"
-            "nvme-reset", "an NVMe disk did not answer", ("kernel",),
+            "nvme-reset", "an NVMe disk did not respond", ("kernel",),
             r"^nvme \S+: (?:controller is down; will reset|I/O .*timeout, |Removing after probe failure)",
             finding="an NVMe disk of {subject} didn't respond in time",
             remedy="Run “smartctl -a” for the disk that the line names, and update its firmware", level="warning",
@@ -325,11 +325,11 @@ HEADLINES = {
             early=True, warns=UNPLANNED,
         ),
         Headline(  # Linux 6.1, net/sunrpc/clnt.c, drivers/scsi/libiscsi.c
-            "storage-silent", "a storage's server did not answer", ("kernel",),
+            "storage-silent", "a storage's server did not respond", ("kernel",),
             r"^nfs: server \S+ not responding|connection\S+ ping timeout of \d+ secs", early=True, warns=UNPLANNED,
         ),
         Headline(  # Linux 6.12, drivers/net/ethernet (Intel's, mlx5, bnxt), net/sched/sch_generic.c
-            "card-hangs", "a network card hung", ("kernel",),
+            "card-hangs", "a NIC hung", ("kernel",),
             r"Detected (?:Hardware|Tx) Unit Hang|NETDEV WATCHDOG: .*transmit queue \d+ timed out|"
             r"tx_timeout recovery level|: TX timeout detected|: PCIe link lost",
             finding="a NIC of {subject} hung",
@@ -337,7 +337,7 @@ HEADLINES = {
         ),
         Headline(  # Linux 6.12, drivers/net: ethernet, phy, usb (r8152, ax88179) and bonding. Some drivers write it
             # once whenever a NIC is started. A PCIe slot has the same words
-            "card-flaps", "a network card lost its link, and not only once", ("kernel",),
+            "card-flaps", "a NIC lost its link, and not only once", ("kernel",),
             r"NIC (?:\w+ )?Link is [Dd]own|^(?!.*pciehp).*(?:: |\)\])[Ll]ink (?:is )?(?:[Dd]own|DOWN)\.?$|"
             r"link status definitely down|: carrier off$|Link status is: 0$|link change old [1-9]\d* new 0$",
             at_least=3, repeated=True, early=True, warns=UNPLANNED,
@@ -358,7 +358,7 @@ HEADLINES = {
             r"possible MTU misconfiguration detected", early=True, warns=UNPLANNED,
         ),
         Headline(  # corosync-qdevice, qdevices/qdevice-net-echo-request-timer.c
-            "qdevice-silent", "the quorum device did not answer", ("corosync-qdevice",),
+            "qdevice-silent", "the quorum device did not respond", ("corosync-qdevice",),
             r"Server didn't send echo reply message on time", early=True, warns=UNPLANNED,
         ),
         Headline(  # pve-cluster 9.1, pmxcfs/dfsm.c; some come with each new membership
@@ -366,7 +366,7 @@ HEADLINES = {
             r"cpg_send_message retried \d{2,} times", early=True, warns=UNPLANNED,
         ),
         Headline(  # Ceph 16.2, in the binaries; as ceph-mon 18 wrote it to a journal (ceph-nvmeof, issue 544)
-            "ceph-slow", "Ceph's daemons answered late, or did not hear each other", ("ceph-osd", "ceph-mon"),
+            "ceph-slow", "Ceph's daemons responded late, or did not hear each other", ("ceph-osd", "ceph-mon"),
             r"get_health_metrics reporting \d+ slow ops|heartbeat_check: no reply from", early=True, warns=UNPLANNED,
         ),
         Headline(  # chrony 4.3, in the binary

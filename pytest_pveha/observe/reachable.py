@@ -26,7 +26,7 @@ def answering(clock: Clock, places: Sequence[Place], patience: float = 1.0) -> l
     answered = []
     for host, port in places:
         if why := learn(host, port):
-            raise Unreachable(f"whether anything answers at {host}:{port} cannot be told: {why}")
+            raise Unreachable(f"whether anything responds at {host}:{port} cannot be told: {why}")
         if (knocked := knock(host, port)) is None:
             continue
         sock, code = knocked

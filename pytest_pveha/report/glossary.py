@@ -15,7 +15,7 @@ GLOSSARY: Final = (
     ("Watchdog", "A timer that resets its node unless the HA services keep restarting the timer."),
     ("CRM master", "The node that decides for the whole cluster where HA guests run."),
     ("LRM", "The service on each node that starts and stops its HA guests."),
-    ("BMC", "A server's management controller. It can switch the server off when the system no longer answers."),
+    ("BMC", "A server's management controller. It can switch the server off when the system no longer responds."),
     ("OSD, mon", "Ceph's services for one disk, and for the map of the storage cluster."),
     (
         "Error bounds",

@@ -42,7 +42,7 @@ def _cell(path: PathLine | None) -> dict[str, str]:
     if path.answer == "yes":
         text = durations.seconds(path.seconds[1])
     else:
-        text = "no answer" if path.answer == "no" else "can't tell"
+        text = "no response" if path.answer == "no" else "can't tell"
     return {"sign": sign, "css": css, "text": text}
 
 

@@ -16,7 +16,7 @@ from pytest_pveha.observe.guests import started_again
 @pytest.mark.roles("other")
 @pytest.mark.needs(nodes=3, losses=1, guests=2)  # what is undone for the guest is known to most nodes
 def test_a_guest_dies_meanwhile(victim, residents, nodes, guests, faults, run, objectives):
-    """A guest that dies while HA recovers a lost node's guests is restarted too, and all answer within their RTO."""
+    """A guest that dies while HA recovers a lost node's guests is restarted too, and all respond within their RTO."""
     other = guests.off(victim)[0]
     home = guests.home_of(other)
     run.watch(guests, nodes)
@@ -37,7 +37,7 @@ def test_a_guest_dies_meanwhile(victim, residents, nodes, guests, faults, run, o
 @pytest.mark.roles("other")
 @pytest.mark.needs(losses=2)
 def test_a_second_node_is_lost_meanwhile(victim, residents, nodes, guests, faults, run, objectives):
-    """If a second node is lost while HA recovers the first one's guests, all guests still answer within their RTO."""
+    """If a second node is lost while HA recovers the first one's guests, all guests still respond within their RTO."""
     second = nodes.busy(but=victim)
     run.need_data_without(victim, second)
     run.watch(guests, nodes)

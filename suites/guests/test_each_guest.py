@@ -15,7 +15,7 @@ from pytest_pveha.observe.guests import answers, runs_on, started_again, untouch
 
 @pytest.mark.destructive(blast="one guest", expected="50 s", breaks=("guest-killed",))
 def test_killed(guest, home, faults, run, objectives):
-    """When a guest's process is killed, HA restarts it on the same node, and it answers again within its RTO."""
+    """When a guest's process is killed, HA restarts it on the same node, and it responds again within its RTO."""
     run.watch(guest)
     with faults.guest_killed(guest):
         run.expect(started_again(guest, on=home), within="3 min")
@@ -28,7 +28,7 @@ def test_killed(guest, home, faults, run, objectives):
 @pytest.mark.destructive(blast="one guest", expected="1 min 40 s", breaks=("guest-moved",))
 @pytest.mark.needs(nodes=2)
 def test_migrated_there_and_back(guest, home, guests, faults, run, objectives):
-    """A guest answers after migration to nodes where its network is untried, and is away less than its RTO in all."""
+    """A guest responds after migration to nodes where its network is untried, and is down less than its RTO in all."""
     untried = guests.untried_nodes_for(guest)
     run.watch(guest)
     for node in untried:
@@ -75,7 +75,7 @@ def test_without_its_network(guest, home, faults, run):
 @pytest.mark.roles("fullest")
 @pytest.mark.needs(losses=1)
 def test_in_its_turn_after_others(victim, residents, max_workers, nodes, guests, faults, run, objectives):
-    """When the fullest node is lost, its guests start a few at a time, and even the last answers within its RTO."""
+    """When the fullest node is lost, its guests start a few at a time, and even the last responds within its RTO."""
     run.watch(guests, nodes)
     with faults.power_cut(victim):
         run.expect(ha.fenced(victim), within="6 min")

@@ -17,7 +17,7 @@ from pytest_pveha.observe import ha, life
 @pytest.mark.roles("other")
 @pytest.mark.needs(losses=1)
 def test_hang_of_one_node(victim, residents, nodes, guests, faults, run, objectives):
-    """A node that hangs is reset before its HA guests start elsewhere, and they answer again within their RTO."""
+    """A node that hangs is reset before its HA guests start elsewhere, and they respond again within their RTO."""
     run.watch(guests)
     with faults.hang(victim):
         run.expect(ha.membership_lost(victim), within="1 min")

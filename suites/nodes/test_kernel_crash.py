@@ -17,7 +17,7 @@ from pytest_pveha.observe import ha, life
 @pytest.mark.roles("other")
 @pytest.mark.needs(losses=1)
 def test_kernel_crash_of_one_node(victim, residents, nodes, guests, faults, run, objectives):
-    """When a node's kernel crashes, its HA guests answer within their RTO, and the node restarts if it is set to."""
+    """When a node's kernel crashes, its HA guests respond within their RTO, and the node restarts if it is set to."""
     run.watch(guests)
     with faults.kernel_crash(victim):
         run.expect(life.recovered(residents, victim), within="8 min")

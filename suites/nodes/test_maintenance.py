@@ -52,7 +52,7 @@ def test_maintenance_on_and_off(victim, residents, homes, nodes, guests, faults,
 @pytest.mark.roles("other")
 @pytest.mark.needs(nodes=3, losses=2)
 def test_loss_while_another_node_is_off(victim, residents, nodes, guests, faults, run, objectives):
-    """If a node loses power while another one is off for work, all HA guests answer again within their RTO."""
+    """If a node loses power while another one is off for work, all HA guests respond again within their RTO."""
     resting = nodes.least_busy(but=victim)
     away = nodes.only(victim, resting)
     run.need_data_without(victim, resting)

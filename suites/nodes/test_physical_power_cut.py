@@ -18,7 +18,7 @@ from pytest_pveha.observe import ha, placement
 @pytest.mark.roles("other", "crm-master")
 @pytest.mark.needs(losses=1, mains=True)
 def test_physical_power_cut(victim, residents, nodes, guests, faults, run, objectives):
-    """When a node and its BMC lose mains power, its HA guests answer again elsewhere within their RTO."""
+    """When a node and its BMC lose mains power, its HA guests respond again elsewhere within their RTO."""
     run.watch(guests, nodes)
     with faults.mains_cut(victim):
         run.expect(ha.fenced(victim), within="5 min")

@@ -17,7 +17,7 @@ from pytest_pveha.judge import (
 @pytest.mark.roles("other", "crm-master")
 @pytest.mark.needs(losses=1)
 def test_power_loss_of_one_node(victim, residents, power_loss, guests, run, objectives):
-    """A node that loses power is fenced, and its HA guests answer again elsewhere within their RTO."""
+    """A node that loses power is fenced, and its HA guests respond again elsewhere within their RTO."""
     run.claim(recovery_time(residents), at_most=objectives.rto)
     run.claim(downtime(residents), at_most=objectives.rto)
     run.claim(not_before_death(residents, victim), at_least=0)

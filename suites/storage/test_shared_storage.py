@@ -20,7 +20,7 @@ from pytest_pveha.readiness.storage import redundant
 )
 @pytest.mark.needs(storages=True)
 def test_guests_outlast_a_silent_server(served, nodes, guests, faults, run, objectives):
-    """Guests whose storage stops answering for 30 seconds wait and go on without errors, and HA moves none."""
+    """Guests whose storage stops responding for 30 seconds wait and go on without errors, and HA moves none."""
     waiting = guests.with_disk_on(served)
     run.watch(guests, nodes)
     run.witness(nodes)

@@ -66,7 +66,7 @@ def test_a_question_that_is_over_says_what_to_do(shell: Shell, desk: Desk) -> No
         done = shell.pveha("answer", run, step)
         assert done.code == 1
         assert f"run {run} isn't waiting for {step}" in done.out
-        assert "Leave all cords plugged in, or plug them back in" in done.out
+        assert "Leave all power cables plugged in, or plug them back in" in done.out
 
 
 def test_what_a_run_of_another_machine_asked_is_listed_from_the_nodes(realish: Realish, tmp_path: Path) -> None:

@@ -43,7 +43,7 @@ def test_nobody_somebody_nobody(realish: Realish, tmp_path: Path) -> None:
     assert "process 4711 on another-machine was asked, on pve1, pve2, pve3, to heal and end" in stopped.out
     refused = realish.shell.pveha("heal", "--inventory", inventory)
     assert refused.code == 6
-    assert "may be alive: end it with `pveha stop`" in refused.err
+    assert "may still be running: end it with `pveha stop`" in refused.err
     broken = realish.shell.pveha("lease", inventory, "--break")
     assert broken.code == 0
     assert "the lease was broken; to heal what that run left, type: pveha heal" in broken.out
@@ -83,7 +83,7 @@ def test_a_run_that_may_be_alive_keeps_its_lease(realish: Realish, tmp_path: Pat
     held(inventory)
     healed = realish.shell.pveha("heal", "--inventory", inventory)
     assert healed.code == 0, healed.err
-    assert "may be alive, so no other run can begin" in healed.out
+    assert "may still be running, so no other run can begin" in healed.out
     assert healed.lines[-1] == "nothing to heal"
     assert realish.shell.pveha("lease", inventory, "--break").code == 0
 

@@ -28,7 +28,7 @@ def running(
     try:
         for line in process.stdout:
             printed.append(line.rstrip("\n"))
-            if line.startswith("vm:106 answers at "):
+            if line.startswith("vm:106 responds at "):
                 break
         yield process, printed
     finally:

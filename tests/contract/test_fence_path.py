@@ -116,7 +116,7 @@ def test_a_silent_bmc_is_given_up(pair: Pair) -> None:
     path = path_to(client, Here())
     pair.machine.silent_from = "now"
     reply = path.power_state(1)
-    assert (reply.power, reply.silent, reply.trouble, reply.least) == ("", True, "no answer in 1 s", 1.0)
+    assert (reply.power, reply.silent, reply.trouble, reply.least) == ("", True, "no response in 1 s", 1.0)
     with pytest.raises(ProtocolError, match="may have been carried out"):
         path.off(1)
 
@@ -136,7 +136,7 @@ def test_a_node_that_gives_up_leaves_no_session() -> None:
         client = IpmiBmc("127.0.0.1", bench.port, USER, lambda: PASSWORD, LiveClock(), privilege="OPERATOR")
         reply = path_to(client, Here()).power_state(2)
         client.close()
-        assert (reply.silent, reply.trouble) == (True, "no answer in 2 s")
+        assert (reply.silent, reply.trouble) == (True, "no response in 2 s")
         deadline = LiveClock().deadline(10)
         while bench.server.sessions():
             assert not deadline.expired()

@@ -207,7 +207,7 @@ CASES = (
     ),
     Case("plain", "mains.py", mains("pve2"), "the mains of pve2 are not touched: *gave no answer*", "mains-cut"),
     Case("plain", "pulled_cords.py", lambda faults, site: faults.cord_pulled(site.nodes["pve1"]),
-         "no operator can pull the cord of pve1; add nodes.pve1.operator", "cord-pulled"),
+         "no operator can pull the power cable of pve1; add nodes.pve1.operator", "cord-pulled"),
     Case("plain", "network.py", partition("pve3"), "node pve3 cannot be cut off by rules: *", "partition"),
     Case(
         "plain",
@@ -231,7 +231,7 @@ CASES = (
         "service-stopped",
         CRM,
     ),
-    Case("plain", "guest.py", kill("vm:101"), "vm:101 does not answer at 127.0.0.1:* now, so nothing was broken",
+    Case("plain", "guest.py", kill("vm:101"), "vm:101 does not respond at 127.0.0.1:* now, so nothing was broken",
          "guest-killed", CARD),
     Case(
         "plain",
@@ -370,7 +370,7 @@ ON_THE_EQUIPPED = (
     Direct(
         "pulled_cords.py",
         CordPulled("pve2", "cord-pulled-1"),
-        "the BMC of pve2 must say that the chassis is on, and is silent; no operator is asked to pull its cord",
+        "the BMC of pve2 must say that the chassis is on, and is silent; no operator is asked to pull its power cable",
     ),
     Direct(
         "crash.py",
@@ -397,7 +397,7 @@ DIRECT = (
            "vm:101 has just been restarted on pve1 (process 1, now *), so it was not killed; find out who "
            "restarted it, then run the test again"),
     Direct("guest.py", BridgeDown("vm:101", "pve1", ("tap101i7",), HERE),
-           "vm:101 has no network card on pve1 that could be set down"),
+           "vm:101 has no NIC on pve1 that could be set down"),
     Direct("guest.py", BridgeDown("vm:101", "pve1", ("tap101i0",), ()),
            "vm:101 has no probe in the inventory that could see it go; add guests.probes"),
     Direct("network.py", split(), "node pve1 has no address on a corosync link: its links cannot be cut"),

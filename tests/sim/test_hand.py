@@ -40,17 +40,17 @@ def test_who_vanishes_leaves_a_dirty_site_until_somebody_answers(here: Place) ->
     outcome = whole_run.run(inventory, here, "-k", "other-1", suites=MAINS)
     test = outcome.test("other-1")
     assert (test["verdict"], outcome.exit_code) == ("dirty", 7), outcome.output
-    assert "no operator has said that all its power cords are in and stay in" in test["reason"]
+    assert "no operator has said that all its power cables are in and stay in" in test["reason"]
     (close,) = [line.data for line in outcome.journal if line.kind == "test.close"]
     assert close["error"] == "HealFailed"
-    assert "J. Doe was asked to pull the cord of" in close["reason"]
+    assert "J. Doe was asked to pull the power cable of" in close["reason"]
     assert not [event for event in here.truth if event["kind"] in ("mains", "power_off")]
     assert here.open_runs() != []
 
     with answering(Desk(outcome.verdict["run"])):
         told: list[str] = []
         assert heal_site(inventory, by="pveha heal", tell=told.append) == 1
-    assert any("put ALL power cords of" in line for line in told)
+    assert any("put ALL power cables of" in line for line in told)
     assert here.open_runs() == []
     lines = (outcome.folder / "journal.jsonl").read_text().splitlines()
     assert any('"answer":"done"' in line and PLUG in line for line in lines)
@@ -71,10 +71,10 @@ def test_who_heals_elsewhere_knows_that_somebody_may_be_on_the_way(
     monkeypatch.setenv("PVEHA_STATE", str(here.folder / "another-machine"))
     break_the_lease(inventory)
     told: list[str] = []
-    with pytest.raises(HealFailed, match="no operator has said that all its power cords are in and stay in"):
+    with pytest.raises(HealFailed, match="no operator has said that all its power cables are in and stay in"):
         heal_site(inventory, by="pveha heal", tell=told.append)
     heard = "\n".join(told)
-    assert f"run {run} asked J. Doe (cord-pulled-1-pull): pull ALL power cords of" in heard
+    assert f"run {run} asked J. Doe (cord-pulled-1-pull): pull ALL power cables of" in heard
     assert "no answer is known: an operator may still do it" in heard
     assert f"Then type: pveha answer {run} {PLUG} done (or: refuse)" in heard
     assert "healed, the site is" not in heard

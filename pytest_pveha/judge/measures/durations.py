@@ -108,7 +108,7 @@ def _probes(test: TestFacts, subject: str) -> dict[str, list[Samples]]:
         raise Inconclusive(f"{subject} was not watched")
     for name, runs in probes.items():
         if not known(runs):
-            raise Inconclusive(f"probe {name} gave no usable answer")
+            raise Inconclusive(f"probe {name} gave no usable response")
     return probes
 
 
@@ -144,7 +144,7 @@ def _good_before(probe: str, answers: Sequence[Samples], begin: int, limit: int)
         raise Inconclusive(f"probe {probe} was not asked before the fault")
     last = before[-1]
     if last.answer != "good":
-        raise Inconclusive(f"probe {probe} did not answer before the fault already ({last.saw})")
+        raise Inconclusive(f"probe {probe} did not respond before the fault already ({last.saw})")
     if (silent := begin - last.last_end) > limit:
         raise Inconclusive(f"probe {probe} was not asked in the last {seconds_up(silent):.1f} s before the fault")
 

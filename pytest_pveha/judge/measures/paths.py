@@ -38,7 +38,7 @@ def judge_fence_path_time(test: TestFacts, subject: str, params: Mapping[str, An
 @Definition(
     judge_fence_path_time,
     "s",
-    above="a BMC took {value} to answer another node, which would delay fencing (objective: {objective})",
+    above="a BMC took {value} to respond to another node, which would delay fencing (objective: {objective})",
     without_proxmox=True,
     remedy="Check the route from that node to the BMC, and restart the BMC if it is slow from everywhere",
 )

@@ -135,7 +135,7 @@ def judge_membership_changes(test: TestFacts, subject: str, params: Mapping[str,
     "count",
     above="{value} of the nodes lost members that they should have kept",
     without_proxmox=True,
-    remedy="Check with “corosync-cfgtool -s” that every link works, and that the links share no card or switch",
+    remedy="Check with “corosync-cfgtool -s” that every link works, and that the links share no NIC or switch",
 )
 def membership_changes(nodes: Iterable[HasName]) -> Measure:
     """How many of these nodes counted other members than before, or were missed."""

@@ -62,7 +62,7 @@ def judge_answer_slowdown(test: TestFacts, subject: str, params: Mapping[str, An
         if (test.watch(probe).subject, test.watch(probe).what) == (subject, "tcp")
     ]
     if not probes:
-        raise Inconclusive(f"no probe of {subject} that tells how long its answers take was asked")
+        raise Inconclusive(f"no probe of {subject} that tells how long its responses take was asked")
     ratios = []
     for probe in probes:
         mine = test.lengths(probe)
@@ -99,7 +99,7 @@ def _middle(stretches: Iterable[Took], whose: str, enough: int) -> tuple[int, in
     for stretch in stretches:
         spread.update(dict(stretch.took))
     if spread.total() < enough:
-        raise Inconclusive(f"{spread.total()} answers of {whose}, {enough} are needed")
+        raise Inconclusive(f"{spread.total()} responses of {whose}, {enough} are needed")
     return median_of(spread)
 
 
@@ -129,7 +129,7 @@ def _at(spread: Counter[int], rank: int) -> int:
 
 def answer_ratio(before: tuple[int, int, int], after: tuple[int, int, int]) -> Measured:
     """Return how many times as long answers take, from two results of ``median_of``."""
-    medians = f"half of the answers within {_ms(before[1])} before, {_ms(after[1])} after"
+    medians = f"half of the responses within {_ms(before[1])} before, {_ms(after[1])} after"
     was, is_ = ([max(QUICK, length) for length in lengths] for lengths in (before, after))
     return Measured(is_[1] / was[1], is_[0] / was[2], is_[2] / was[0], "times", about=medians)
 

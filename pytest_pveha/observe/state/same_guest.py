@@ -215,7 +215,7 @@ def unobserved(guest: Guest, before: Marks) -> str:
         what
         for what, there in (
             ("its page (no `http` among its probes, or no text of it is always the same)", bool(before.pages)),
-            ("its host name (no guest agent answers)", before.name is not None),
+            ("its host name (no guest agent responds)", before.name is not None),
             ("its clock", before.clock),
             ("whether it can write (no `canary`)", guest.canary),
         )

@@ -40,7 +40,7 @@ def test_where_another_carries_it_may_be_lost(text: str) -> None:
         (BACKUP, "no other member of bond0 on n1 carries: without eno1 the node would be cut off"),
         (BOTH.replace("ms): 100", "ms): 0"), "looks for lost links neither by MII nor by ARP"),
         (AGREED, "eno1 of bond0 on n1 has no link already; nothing to lose"),
-        (IN_USE.replace("00:23:04:ee:be:01", "00:00:00:00:00:00"), r"bond0 of n1 negotiates \(802.3ad\) and nobody"),
+        (IN_USE.replace("00:23:04:ee:be:01", "00:00:00:00:00:00"), r"bond0 of n1 negotiates \(802.3ad\) and the"),
         (IN_USE[::-1].replace("2 :DI", "3 :DI", 1)[::-1], "no other member of bond0 on n1 carries"),
     ],
 )

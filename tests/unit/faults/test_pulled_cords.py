@@ -101,7 +101,7 @@ def test_somebody_must_be_there_first(scene: Scene) -> None:
     with pytest.raises(PreflightRefused, match=r"J\. Doe gave no answer in 60 s"):
         CORD.summon(scene.observer)
     scene.n1.node.operator = None
-    with pytest.raises(PreflightRefused, match=r"no operator can pull the cord of n1; add nodes\.n1\.operator"):
+    with pytest.raises(PreflightRefused, match=r"no operator can pull the power cable of n1; add nodes\.n1\.operator"):
         CORD.summon(scene.observer)
 
 
@@ -151,7 +151,7 @@ def test_said_and_not_done_is_no_effect(scene: Scene) -> None:
     scene.at(20, scene.says(PULL))
     CORD.inject(scene.observer)
     answer = CORD.took_effect(scene.observer)
-    assert (answer.verdict, "is one of its cords still in?" in answer.saw) == ("no", True)
+    assert (answer.verdict, "is one of its power cables still in?" in answer.saw) == ("no", True)
 
 
 def test_a_bmc_that_lives_on_is_no_loss_of_the_mains(scene: Scene) -> None:
@@ -162,10 +162,12 @@ def test_a_bmc_that_lives_on_is_no_loss_of_the_mains(scene: Scene) -> None:
     CORD.inject(scene.observer)
     answer = CORD.took_effect(scene.observer)
     assert answer.verdict == "no"
-    assert "the BMC of n1 still answers (chassis on)" in answer.saw
+    assert "the BMC of n1 still responds (chassis on)" in answer.saw
 
 
-@pytest.mark.parametrize(("word", "why"), [("refuse", "jdoe refuses to pull the cord of n1"), (None, "nor answered")])
+@pytest.mark.parametrize(
+    ("word", "why"), [("refuse", "jdoe refuses to pull the power cable of n1"), (None, "nor answered")]
+)
 def test_who_does_not_pull_breaks_nothing(scene: Scene, word: str | None, why: str) -> None:
     """Refused, or neither done nor answered in their time: nothing is known to be broken."""
     if word is not None:
@@ -204,7 +206,7 @@ def test_the_wrong_cord_is_told_from_harm(
         assert caught.value.nodes == {"n2"}
         CORD.heal(scene.observer)
         assert scene.asked()[-1] == f"{PLUG}-n2"
-        assert CORD.healed(scene.observer).saw == "n2 has no power either: its cords are to be put in again"
+        assert CORD.healed(scene.observer).saw == "n2 has no power either: plug its power cables in again"
         scene.n2.mains = True
         scene.says(PULL)()
         scene.says(PLUG)()
@@ -242,13 +244,13 @@ def test_seen_dead_and_back_nobody_has_to_say_so(scene: Scene) -> None:
 
 
 def test_who_was_asked_to_pull_is_not_left_on_the_way(scene: Scene) -> None:
-    """Killed while somebody walks: the node lives, and yet a person must say that its cords are in and stay in."""
+    """Killed while somebody walks: the node lives, and yet a person must say that its cables are in and stay in."""
     scene.observer.questions.put(PULL, "pull", RackOperator("J. Doe", "", 60.0), 60.0)
     healer = scene.fresh()
     CORD.heal(healer)
     assert scene.asked()[-1] == PLUG
     answer = CORD.healed(healer)
-    assert (answer.verdict, "no operator has said that all its power cords are in" in answer.saw) == ("no", True)
+    assert (answer.verdict, "no operator has said that all its power cables are in" in answer.saw) == ("no", True)
     scene.says(PLUG, "refuse")()
     assert CORD.healed(healer).verdict == "no"
     again = scene.fresh()

@@ -238,12 +238,12 @@ PLANS: list[tuple[str, list[tuple[str, float, float]], tuple[float, float] | str
     ("no outage", [(GOOD, -30, 99)], "saw no outage"),
     ("outage before only", [(GOOD, -30, -2.1), (BAD, -2, -1.5), (GOOD, -1.4, 99)], "only before"),
     ("not before", [(BAD, 0.1, 60), (GOOD, 60.1, 99)], "not asked before the fault"),
-    ("down before", [(GOOD, -30, -20), (BAD, -19.9, 60), (GOOD, 60.1, 99)], "did not answer before"),
+    ("down before", [(GOOD, -30, -20), (BAD, -19.9, 60), (GOOD, 60.1, 99)], "did not respond before"),
     ("blind at the fault", [(GOOD, -30, -20), (BAD, 5, 60), (GOOD, 60.1, 99)], r"not asked in the last 1\d.* s before"),
     ("not to be asked right after the fault", [(GOOD, -30, -1), (BAD, 11, 60), (GOOD, 60.1, 99)], (59.5, 60.602)),
     ("blind at recovery", [(GOOD, -30, 0), (BAD, 0.1, 60), (GOOD, 63, 99)], "just when it recovered"),
-    ("nothing", [], "no usable answer"),
-    ("unknown only", [("unknown", -30, 99)], "no usable answer"),
+    ("nothing", [], "no usable response"),
+    ("unknown only", [("unknown", -30, 99)], "no usable response"),
 ]  # fmt: skip
 
 
@@ -350,7 +350,7 @@ def test_a_watched_probe_without_answers_is_no_coverage() -> None:
         5, Entry("watch", {"probe": "http:vm:101", "subject": "vm:101", "what": "http", "period_ms": 1}, TEST)
     )
     for measure in (judge_recovery_time, judge_downtime):
-        with pytest.raises(Inconclusive, match="http:vm:101 gave no usable answer"):
+        with pytest.raises(Inconclusive, match="http:vm:101 gave no usable response"):
             measure(facts(entries), "vm:101", {})
         with pytest.raises(Inconclusive, match="vm:999 was not watched"):
             measure(facts(entries), "vm:999", {})

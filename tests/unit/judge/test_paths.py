@@ -114,7 +114,7 @@ def test_the_report_has_a_table_of_them() -> None:
     cells = {(row["peer"], bmc): cell for row in table["rows"] for bmc, cell in zip(NODES, row["cells"], strict=True)}
     assert cells["n1", "n1"] is None
     assert cells["n1", "n2"]["css"] == "rejected"
-    assert (cells["n2", "n3"]["css"], cells["n2", "n3"]["text"]) == ("rejected", "no answer")
+    assert (cells["n2", "n3"]["css"], cells["n2", "n3"]["text"]) == ("rejected", "no response")
     assert cells["n3", "n1"] == {"sign": "✓", "css": "accepted", "text": "0.3 s"}
     assert [(row["path"], row["text"]) for row in table["troubles"]] == [
         ("n1 → n2", "another MAC"),

@@ -23,7 +23,7 @@ BEFORE, AFTER = (-15.0, -2.0), (480.0, 490.0)
 
 
 def took(when: tuple[float, float], answers: dict[int, int], probe: str = PROBE) -> Entry:
-    """So many answers of each length in steps of 0.1 ms, between these moments."""
+    """So many responses of each length in steps of 0.1 ms, between these moments."""
     data = {"probe": probe, "subject": SID, "since": ns(when[0]), "until": ns(when[1]), "took": counts(answers)}
     return Entry("took", data, TEST)
 
@@ -48,7 +48,7 @@ def test_a_slow_guest_is_slower_with_bounds() -> None:
     assert found.value is not None
     assert 6 <= found.low <= found.value <= (found.high or 0) < 6.3
     assert compare(found, "at_most", 1.5) == "rejected"
-    assert found.about == "half of the answers within 0.2 ms before, 60.5 ms after"
+    assert found.about == "half of the responses within 0.2 ms before, 60.5 ms after"
 
 
 def test_what_nobody_notices_is_no_slowdown() -> None:
@@ -59,7 +59,7 @@ def test_what_nobody_notices_is_no_slowdown() -> None:
 
 
 def test_an_error_bar_across_the_objective_is_inconclusive() -> None:
-    """Where about half of the answers are slow, it cannot be told."""
+    """Where about half of the responses are slow, it cannot be told."""
     found = measured(took(BEFORE, {2: 100}), took(AFTER, {2: 52, 600: 48}))
     assert found.low == 1
     assert compare(found, "at_most", 1.5) == "inconclusive"
@@ -68,17 +68,17 @@ def test_an_error_bar_across_the_objective_is_inconclusive() -> None:
 @pytest.mark.parametrize(
     ("entries", "why"),
     [
-        ([took(AFTER, {2: 60})], f"0 answers of {PROBE} before the fault, {ENOUGH} are needed"),
-        ([took(BEFORE, {2: 60})], f"0 answers of {PROBE} after the heal"),
-        ([took(BEFORE, {2: 60}), took(AFTER, {2: ENOUGH - 1})], f"{ENOUGH - 1} answers of {PROBE} after the heal"),
-        ([took(BEFORE, {2: 60}), took((390.0, 490.0), {2: 60})], "0 answers of"),
-        ([took((-15.0, 30.0), {2: 60}), took(AFTER, {2: 60})], "0 answers of"),
-        ([took(BEFORE, {2: 60}), took(AFTER, {2: 60}, "tcp:vm:102")], "0 answers of"),
+        ([took(AFTER, {2: 60})], f"0 responses of {PROBE} before the fault, {ENOUGH} are needed"),
+        ([took(BEFORE, {2: 60})], f"0 responses of {PROBE} after the heal"),
+        ([took(BEFORE, {2: 60}), took(AFTER, {2: ENOUGH - 1})], f"{ENOUGH - 1} responses of {PROBE} after the heal"),
+        ([took(BEFORE, {2: 60}), took((390.0, 490.0), {2: 60})], "0 responses of"),
+        ([took((-15.0, 30.0), {2: 60}), took(AFTER, {2: 60})], "0 responses of"),
+        ([took(BEFORE, {2: 60}), took(AFTER, {2: 60}, "tcp:vm:102")], "0 responses of"),
     ],
     ids=["nothing-before", "nothing-after", "one-too-few", "begun-before-the-heal", "ended-in-the-fault", "another's"],
 )
 def test_too_few_answers_tell_nothing(entries: list[Entry], why: str) -> None:
-    """Each side needs enough answers of its own."""
+    """Each side needs enough responses of its own."""
     with pytest.raises(Inconclusive, match=why):
         measured(*entries)
 

@@ -97,7 +97,7 @@ def test_a_name_server_that_hangs_holds_up_nobody(resolver: Resolver) -> None:
 def test_silence_of_a_name_proves_nothing(resolver: Resolver) -> None:
     """Where a name leads nowhere nobody is called silent, and a probe's answer is unknown."""
     clock = LiveClock()
-    with pytest.raises(Unreachable, match=r"whether anything answers at gone\.example:22 cannot be told: the name"):
+    with pytest.raises(Unreachable, match=r"whether anything responds at gone\.example:22 cannot be told: the name"):
         answering(clock, [("gone.example", 22)])
     assert heard(PortTarget("p", "s", "gone.example", 22)) == [
         ("unknown", "this machine: no address of gone.example yet")
