@@ -51,6 +51,8 @@ _PERMANENT = re.compile(rf"\bpermaddr ({_ADDRESS.pattern})")
 _OF_LINK = re.compile(rf"\blink/ether ({_ADDRESS.pattern})")
 _LINK = re.compile(r"^\d+: ([^:@\s]+)")
 _OTHER_NAME = re.compile(r"\baltname (\S+)")
+_MASTER = re.compile(r" master (\S+)")
+_ADDS_PORT = re.compile(r"\b(?:master|addif|ifenslave)\b")
 _RULE_NAME = re.compile(r'\bNAME:?="([^"]*)"')
 _FILE_NAME = re.compile(r"^\s*Name\s*=\s*(\S+)", re.MULTILINE)
 _PLAIN = re.compile(r"[\w.-]+")
@@ -66,6 +68,8 @@ class Nic:
     borrowed: bool = False
     """Whether it uses another address now."""
     altnames: tuple[str, ...] = ()
+    master: str = ""
+    """The bridge or bond that it belongs to now."""
     names: Mapping[str, str] = field(default_factory=dict)
     """The name that each policy gives it: ``path`` → ``enp4s0``."""
     file: str = ""
@@ -84,34 +88,49 @@ class Pin:
     addresses: frozenset[str]
 
 
-def lost_cards(node: Node, deadline: Deadline) -> tuple[list[str], list[str]]:
-    """Return the NICs that the next boot doesn't find by their names, each in words, and those that it may not find."""
+@dataclass(frozen=True, slots=True)
+class NextBoot:
+    """What a node's network will miss after its next boot."""
+
+    lost: list[str] = field(default_factory=list)
+    """NICs that it won't find by their names, as far as predictions go; in words."""
+    uncertain: list[str] = field(default_factory=list)
+    """NICs whose next name udev can't tell."""
+    by_hand: list[str] = field(default_factory=list)
+    """Bridges and bonds that have none of their configured NICs, and work with one that somebody added; in words."""
+
+
+def lost_cards(node: Node, deadline: Deadline) -> NextBoot:
+    """Return the NICs that the next boot doesn't find by their names, or may not find."""
     first = node.ask_all(deadline, _NETWORK, _LINKS, _VIRTUAL, _OWN_FILES, _BOOTED, _TO_BOOT)
     virtual = first.of(_VIRTUAL).split()
-    needed = cards(with_sourced(node, first.of(_NETWORK), deadline))
-    wanted = {card: user for card, user in needed.items() if card not in virtual}
+    interfaces = with_sourced(node, first.of(_NETWORK), deadline)
+    wanted = {card: user for card, user in cards(interfaces).items() if card not in virtual}
     if not wanted:
-        return [], []
+        return NextBoot()
     nics = _ask_udev(node, [nic for nic in _nics(first.of(_LINKS)) if nic.name not in virtual], deadline)
     own = pins(by_file(first.of(_OWN_FILES)))
     to_boot = re.sub(r"#.*", "", first.of(_TO_BOOT))
     same_scheme = set(_NAMING.findall(to_boot)) == set(_NAMING.findall(first.of(_BOOTED))) or not to_boot
     coming = {nic.name: next_name(nic, own, [one.name for one in nics], same_scheme=same_scheme) for nic in nics}
-    lost, uncertain = [], []
+    known = {*coming.values(), *(name for nic in nics for name in (nic.name, *nic.altnames))}
+    stranded = {*wanted.values()} - {user for card, user in wanted.items() if card in known}
+    certain = all(coming.values()) and not _ADDS_PORT.search(interfaces)
+    found = NextBoot()
     for card, user in wanted.items():
         now = next((nic for nic in nics if card in (nic.name, *nic.altnames)), None)
-        if now is None:
-            if card in coming.values():
-                continue
-            if any(coming.values()):
-                lost.append(f"{user} needs {card}, which no NIC is called")
-            else:
-                uncertain.append(card)
-        elif not (name := coming[now.name]):
-            uncertain.append(card)
+        if now is None and card in known:
+            continue
+        name = coming[now.name] if now else ""
+        if certain and user in stranded and (added := [nic.name for nic in nics if nic.master == user]):
+            found.by_hand.append(f"{user} is configured with {card}, which doesn't exist, and works with {added[0]}")
+        elif now is None and any(coming.values()):
+            found.lost.append(f"{user} needs {card}, which no NIC is called")
+        elif now is None or not name:
+            found.uncertain.append(card)
         elif name != card and not (name == now.name and card in now.names.values()):
-            lost.append(f"{user} needs {card}, which will be called {name}")
-    return lost, uncertain
+            found.lost.append(f"{user} needs {card}, which will be called {name}")
+    return found
 
 
 def next_name(nic: Nic, own: list[Pin], present: Collection[str], *, same_scheme: bool = True) -> str:
@@ -163,7 +182,8 @@ def _nics(text: str) -> Iterator[Nic]:
     for line in text.split("\n"):
         if (found := _LINK.match(line)) and not _NO_NIC.fullmatch(found[1]):
             own = _PERMANENT.search(line) or _OF_LINK.search(line)
-            yield Nic(found[1], own[1] if own else "", "permaddr" in line, tuple(_OTHER_NAME.findall(line)))
+            altnames, master = tuple(_OTHER_NAME.findall(line)), "".join(_MASTER.findall(line))
+            yield Nic(found[1], own[1] if own else "", "permaddr" in line, altnames, master)
 
 
 def _ask_udev(node: Node, nics: list[Nic], deadline: Deadline) -> list[Nic]:

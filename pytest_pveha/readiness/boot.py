@@ -33,6 +33,11 @@ MISSING_DISK = define(
     "{subject} would stop in emergency mode at its next boot, waiting for {mounts}",
     "Mount it on {subject}, or remove it from /etc/fstab, or give it the option `nofail` there",
 )
+SET_BY_HAND = define(
+    "boot-nic-set-by-hand",
+    "{subject} would come back from a reboot with a bridge or bond that has no NIC",
+    "Write the NIC that it uses now into /etc/network/interfaces on {subject}, and run `ifreload -a` there",
+)
 UNKNOWN_NAME = define(
     "boot-nic-unknown",
     "udev can't predict the names that {nics} of {subject} will have after a reboot",
@@ -124,10 +129,11 @@ def finds_cards(observer: Observer, nodes: Nodes) -> Answer:
     """NICs are named anew at each boot, and a newer systemd, kernel or firmware gives some of them other names."""
 
     def lost(node: Node, deadline: Deadline) -> Iterable[Finding]:
-        renamed, unknown = lost_cards(node, deadline)
-        yield from by_subject(finds_cards.code, [(node.name, nic) for nic in renamed])
-        if unknown:
-            yield UNKNOWN_NAME(node.name, nics=unknown)
+        coming = lost_cards(node, deadline)
+        yield from by_subject(SET_BY_HAND, [(node.name, nic) for nic in coming.by_hand])
+        yield from by_subject(finds_cards.code, [(node.name, nic) for nic in coming.lost])
+        if coming.uncertain:
+            yield UNKNOWN_NAME(node.name, nics=coming.uncertain)
 
     return _of_each_node(observer, nodes, lost, "every NIC that a network needs keeps its name")
 

@@ -43,8 +43,8 @@ def card_renamed_at_boot(site: Site) -> None:
     "the last node's bridge is configured with a card that isn't there, and was given its present one by hand",
     "its network card was replaced, and `ip link set master` brought the guests back in a hurry",
     caught_by=f"{_READY}[boot-cards]",
-    verdict="accepted",
-    finds="boot-cards",
+    verdict="rejected",
+    finds="boot-nic-set-by-hand",
     naming=("pve3", "vmbr0", "enp5s0"),
 )
 def bridge_port_set_by_hand(site: Site) -> None:

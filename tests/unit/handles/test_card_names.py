@@ -142,6 +142,21 @@ def test_an_uncertain_name_is_reported_and_blocks_nothing(case: str, tmp_path: P
     assert [(one.level, one.code) for one in answer.findings] == [("warning", "boot-nic-unknown")]
 
 
+@pytest.mark.parametrize(
+    ("configured", "level"),
+    [
+        (bridge("eno7"), "fail"),
+        (bridge("eno7 enp4s0"), "warning"),
+        ({NETWORK: bridge("eno7")[NETWORK] + "\tpost-up ip link set enp4s0 master vmbr0\n"}, "warning"),
+    ],
+)
+def test_a_bridge_that_works_only_by_hand_fails(configured: dict[str, str], level: str, tmp_path: Path) -> None:
+    """That needs no prediction: its configured port doesn't exist, and nothing adds the present one at a boot."""
+    replies = nic()
+    replies["links"] = replies["links"].replace("mtu 1500", "mtu 1500 master vmbr0 ")
+    assert [one.level for one in checked(tmp_path, configured | replies).findings] == [level]
+
+
 STATIC = "auto enp4s0\niface enp4s0 inet static\n\taddress 203.0.113.1/24\n"
 OVS = "auto vmbr0\niface vmbr0 inet manual\n\tovs_type OVSBridge\n\tovs_ports {} vlan9\n"
 OVS += "iface vlan9 inet static\n\tovs_type OVSIntPort\n\tovs_bridge vmbr0\n"
