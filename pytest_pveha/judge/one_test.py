@@ -173,7 +173,14 @@ def _findings(
         findings = [*(finding for finding in findings if finding.verdict == "dirty"), *audited, *fired]
     if endings.was_cut_short(test):
         findings = [finding for finding in findings if finding.verdict not in ("inconclusive", "invalid")]
-    return findings
+    return _without_moot(findings, claims)
+
+
+def _without_moot(findings: Sequence[Finding], claims: Sequence[ClaimVerdict]) -> list[Finding]:
+    """Leave out the warning that something couldn't be measured of a guest about which there is worse news."""
+    troubled = {finding.subject for finding in findings if finding.counts}
+    moot = _of(claim for claim in claims if claim.measured is None and claim.subject in troubled)
+    return [finding for finding in findings if finding.counts or finding not in moot]
 
 
 def _of(claims: Iterable[ClaimVerdict]) -> list[Finding]:

@@ -49,6 +49,7 @@ class Requirement:
 _FENCING = tuple(
     f"fencing/test_fence_paths.py::test_{name}" for name in ("every_node_reaches_every_bmc", "a_peer_cuts_the_power")
 )
+_MAINS, _POWER_LOSS = "nodes/test_physical_power_cut.py", "nodes/test_power_loss.py"
 _GUEST = "guests/test_each_guest.py::test_"
 _EACH_GUEST = tuple(
     f"{_GUEST}{name}" for name in ("killed", "migrated_there_and_back", "relocated", "without_its_network")
@@ -77,7 +78,7 @@ REQUIREMENTS: Final = (
     Requirement(
         "physical-power-cut",
         "The cluster survives a physical power cut",
-        ("nodes/test_physical_power_cut.py", "stretched/test_switch_loss.py::test_feed_loss"),
+        (_MAINS, "stretched/test_switch_loss.py::test_feed_loss"),
     ),
     Requirement(
         "restart-delay",
@@ -201,6 +202,8 @@ class Judged(Protocol):
     def reason(self) -> str: ...
     @property
     def findings(self) -> Sequence[Finding]: ...
+    @property
+    def means(self) -> Sequence[str]: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -236,7 +239,7 @@ def answers(tests: Sequence[Judged], facts: Facts, table: Sequence[Requirement] 
         for name, _, why in recorded.left_out(facts.opened, key)
         if why.code != COVERED.name
     }
-    return tuple(_answer(requirement, tests, facts, left_out) for requirement in table)
+    return tuple(_answer(_with_stand_in(requirement, tests), tests, facts, left_out) for requirement in table)
 
 
 @lru_cache(maxsize=1 << 16)
@@ -245,6 +248,16 @@ def is_named(path: str, test: str) -> bool:
     file, _, name = test.partition("[")[0].partition("::")
     wanted, _, only = path.partition("::")
     return f"/{file}".endswith(f"/suites/{wanted}") and only in ("", name)
+
+
+def _with_stand_in(requirement: Requirement, tests: Sequence[Judged]) -> Requirement:
+    """Without BMCs the power loss cuts mains power itself. It then stands for the test that would repeat it."""
+    if _MAINS not in requirement.tests or any(is_named(_MAINS, test.id) for test in tests):
+        return requirement
+    used = {means for test in tests if is_named(_POWER_LOSS, test.id) for means in test.means}
+    if not used or not used <= {"pdu", "operator"}:
+        return requirement
+    return replace(requirement, tests=tuple(_POWER_LOSS if path == _MAINS else path for path in requirement.tests))
 
 
 def _answer(

@@ -253,7 +253,7 @@ def _answer(known: _Known, asked: _Asked) -> Answer:
 
 def _own(node: Node, known: _Known, asked: _Asked) -> Answer:
     if asked.reply is None or not asked.reply.power:
-        return cant_tell("it did not answer")
+        return cant_tell("it did not respond")
     if isinstance(node.bmc, PowerOnly):
         return cant_tell(f"{node.bmc.program} can't tell whose power it switches")
     return compared(node, asked.told, known.board)
@@ -262,7 +262,7 @@ def _own(node: Node, known: _Known, asked: _Asked) -> Answer:
 def _may(known: _Known, asked: _Asked) -> Answer:
     """Say whether our user may switch power, by the session's privilege and by the user's: the lower one counts."""
     if asked.reply is None or not asked.reply.power:
-        return cant_tell("it did not answer")
+        return cant_tell("it did not respond")
     level, access = asked.told.get("level"), known.access
     if level is not None and level.upper() not in _MAY_SWITCH:
         return no(f"the session was granted {level} only")

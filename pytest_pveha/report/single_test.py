@@ -189,7 +189,7 @@ class _Test:
         described = "; ".join(f"{outage['subject']}: {outage['text']}" for outage in shown)
         return svg.lanes(
             f"{self._anchor}-lanes",
-            f"Who answered when: {self._test['title']}",
+            f"Who responded when: {self._test['title']}",
             f"{described or 'Every probe answered throughout'}. Times are counted from {self._zero()}.",
             rows,
             marks,
@@ -209,7 +209,7 @@ class _Test:
                 "from": durations.duration(gap.start),
                 "to": durations.duration(gap.end) if gap.end is not None else f"not by {durations.duration(gap.last)}",
                 "text": _gap_text(gap),
-                "kind": ("" if gap.known else "unknown: ") + (words.clean(gap.saw) or "no good answer"),
+                "kind": ("" if gap.known else "unknown: ") + (words.clean(gap.saw) or "no good response"),
             }
             for probe in self._shown_probes()
             for gap in gaps(probe)
@@ -231,7 +231,7 @@ class _Test:
 
 
 def _gap_text(gap: Gap) -> str:
-    kind = "no good answer" if gap.known else "unknown"
+    kind = "no good response" if gap.known else "unknown"
     end = f"to {durations.duration(gap.end)}" if gap.end is not None else "and not back while watched"
     return f"{kind} from {durations.duration(gap.start)} {end}"
 

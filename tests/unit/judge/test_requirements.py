@@ -53,6 +53,7 @@ class Had:
     verdict: str
     reason: str = "so it was"
     findings: tuple[Finding, ...] = ()
+    means: tuple[str, ...] = ()
 
 
 ONE = "suites/a/test_x.py::test_one"
@@ -269,3 +270,12 @@ def test_a_warning_is_no_yes() -> None:
 def test_the_gate_answers_whether_the_site_is_ready(verdict: str) -> None:
     (ready,) = (one for one in REQUIREMENTS if one.id == "ready")
     assert (asked(ready).verdict, asked(ready, Had("gate", verdict)).verdict) == ("not proven", verdict)
+
+
+@pytest.mark.parametrize(("means", "answer"), [("pdu", "accepted"), ("bmc", "not proven"), ("isolation", "not proven")])
+def test_a_power_loss_at_the_outlet_is_a_physical_power_cut(means: str, answer: str) -> None:
+    tests = [
+        Had("suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]", "accepted", means=(means,)),
+        Had("suites/stretched/test_switch_loss.py::test_feed_loss", "not applicable"),
+    ]
+    assert {one.id: one.verdict for one in answers(tests, Facts())}["physical-power-cut"] == answer
