@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
 from typing import Literal
@@ -97,7 +96,7 @@ class _Restarts:
         self._free = free_memory(
             {name: (load.memory, load.used) for name, load in state.loads.items() if name not in lost}
         )
-        self._ahead: Counter[str] = Counter()
+        self._ahead: dict[str, list[float]] = {}
 
     def next(self, sid: str, place: Place) -> Outcome:
         state, nodes = self._state, tuple(sorted(place.nodes - {NOWHERE}))
@@ -119,9 +118,14 @@ class _Restarts:
         fence = timing.fenced(master=manager.master in self._lost, noticed=state.ring.settles, lives_on=self._lives_on)
         # an LRM without guests may become idle at any time
         idle = any(not manager.at_work(node) for node in nodes)
-        ahead = max(self._ahead[node] for node in nodes)
-        self._ahead.update(nodes)
-        starts = timing.started(fence, idle=idle, ahead=ahead, workers=state.workers, measured=self._measured)
+        task = timing.start_task(GuestId.of(outcome.sid).number, state.start_tasks)
+        queues = [self._ahead.setdefault(node, []) for node in nodes]
+        starts = max(
+            timing.started(fence, idle=idle, task=task, ahead=queue, workers=state.workers, measured=self._measured)
+            for queue in queues
+        )
+        for queue in queues:
+            queue.append(task)
         return replace(
             outcome, starts=starts, responds=timing.responding(starts, self._measured.boots.get(outcome.sid))
         )

@@ -19,6 +19,7 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storages import Defined
 from pytest_pveha.passes import in_parallel
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.tasks import STARTS
 
 T = TypeVar("T")
 
@@ -111,6 +112,16 @@ class ClusterState:
         return int(workers) if workers.isdecimal() and int(workers) else 4
 
     @cached_property
+    def start_tasks(self) -> dict[str, int]:
+        """VMID → the seconds of its longest start in the cluster's list of recent tasks."""
+        tasks = self.optional(lambda: self.site.cluster.recent_tasks(0), "The cluster's tasks couldn't be read.")
+        took: dict[str, int] = {}
+        for task in tasks or ():
+            if task.type in STARTS and task.took is not None and not task.error:
+                took[task.id] = max(task.took, took.get(task.id, 0))
+        return took
+
+    @cached_property
     def ha(self) -> HaState:
         manager, rules, crs = self.manager, self.site.cluster.ha_rules(), self._options.get("crs", {})
         settings = crs if isinstance(crs, dict) else dict(part.partition("=")[::2] for part in crs.split(","))
@@ -124,11 +135,7 @@ class ClusterState:
         counted = [*others, *manager.services] if mode == STATIC else []
         limits = self.read_hardware(sid for sid in counted if GuestId.of(sid).is_container)
         return HaState(
-            nodes={
-                name: _load(self.loads.get(name))
-                for name in self.online
-                if manager.nodes.get(name, "online") == "online" and name not in manager.maintenance
-            },
+            nodes={name: _load(self.loads.get(name)) for name in self.online if name not in manager.maintenance},
             services=manager.services,
             rules=rules,
             sizes={

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+import statistics
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -12,8 +13,10 @@ from pytest_pveha.terms import ha_timers
 Span = tuple[float, float]
 """At least and at most so many seconds."""
 
-START_TASK: Final = 5.0
-"""Seconds that we allow for one start task, until the site's own starts were measured."""
+START_TASK: Final = 25.0
+"""Seconds that we allow for a start task if the cluster lists none."""
+QUICKEST: Final = 5.0
+"""The least that we allow for one."""
 
 SPREAD: Final = 0.25
 """The part by which a boot may be shorter or longer than the measured ones."""
@@ -43,16 +46,24 @@ def fenced(*, master: bool, noticed: float, lives_on: float = 0.0) -> Span:
     return low, lives_on + max(high, noticed + ha_timers.FENCE_DELAY + 2 * ha_timers.ROUND)
 
 
-def started(fence: Span, *, idle: bool, ahead: int, workers: int, measured: Measured) -> Span:
+def start_task(vmid: str, took: Mapping[str, int]) -> float:
+    """Return the most seconds that a guest's start task takes, by its own recent ones or else by the others'."""
+    if not took:
+        return START_TASK
+    return max(QUICKEST, took.get(vmid, statistics.median(took.values())) + 2)  # tasks have whole seconds
+
+
+def started(fence: Span, *, idle: bool, task: float, ahead: Sequence[float], workers: int, measured: Measured) -> Span:
     """Return when the guest's process runs.
 
     Args:
         idle: whether the LRM of its new node may be idle.
-        ahead: how many guests that node may start before it.
+        task: the seconds of its start task.
+        ahead: those of the guests that its new node may start first.
         workers: how many an LRM starts at a time.
     """
     round_ = ha_timers.STARTED[1] - (0.0 if idle else ha_timers.IDLE)
-    tasks = START_TASK * (ahead // workers + 1)
+    tasks = task + (sum(ahead) / workers if len(ahead) >= workers else 0.0)
     return fence[0] + ha_timers.STARTED[0], _up(fence[1] + max(round_ + tasks, measured.start))
 
 

@@ -181,7 +181,11 @@ def _storage(state: ClusterState, storage: Defined, ceph: Mapping[str, HostLoss]
     said = about(names, "{guests} stops, and HA can't help.", "{guests} stop, and HA can't help.")
     single, server = False, state.storages.get(storage.base, storage)
     if storage.type in CEPH_TYPES:
-        why = "It is on the nodes' own Ceph." if ceph else "It is on a Ceph cluster that the forecast can't see."
+        why = (
+            "It is on the nodes' own Ceph."
+            if ceph and not storage.external
+            else "It is on a Ceph cluster that the forecast can't see."
+        )
     elif state.site.served.get(name) or state.site.served.get(server.name):
         why = "The inventory declares its server redundant."
     else:

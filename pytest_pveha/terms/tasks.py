@@ -71,6 +71,7 @@ POWER_OFF: Final = "poweroff"
 """No task of the cluster: the guest powered itself off. Journals list that among the tasks."""
 ASK_TO_MOVE: Final = "hamigrate"
 BACKUP: Final = "vzdump"
+STARTS: Final = ("qmstart", "vzstart")
 START_ALL: Final = "startall"
 STOP_ALL: Final = "stopall"
 """Also what a node that shuts down runs (pve-manager, services/pve-guests.service)."""
@@ -80,7 +81,7 @@ MIGRATIONS: Final = {"qmigrate": "vm", "vzmigrate": "ct"}
 TYPES: Final[Mapping[str, TaskType]] = {
     name: kind
     for names, kind in (
-        (("qmstart", "vzstart"), TaskType(What.STARTED, "also by HA")),
+        (STARTS, TaskType(What.STARTED, "also by HA")),
         (("vzresume",), TaskType(What.STARTED)),
         (("qmshutdown", "vzshutdown", "qmstop", "vzstop"), TaskType(_STOPS, "also by HA")),
         (("qmsuspend", "vzsuspend"), TaskType(What.DOWN | What.STOPPED)),

@@ -7,6 +7,8 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import Any
 
+import pytest
+
 from pytest_pveha.errors import AuthRefused, SiteError
 from pytest_pveha.forecast.before_fault import Forecaster
 from pytest_pveha.forecast.timing import Measured
@@ -23,6 +25,10 @@ STORAGES = [
     {"storage": "zfs", "type": "zfspool", "content": "images"},
     {"storage": "iso", "type": "dir", "content": "iso"},
 ]
+
+
+def start(vmid: int, seconds: int) -> dict[str, Any]:
+    return {"type": "qmstart", "id": str(vmid), "starttime": EPOCH, "endtime": EPOCH + seconds, "status": "OK"}
 
 
 @dataclass(frozen=True)
@@ -76,6 +82,7 @@ class Cluster:
                 {"node": node} | {f"ring{link}_addr": f"{node}-{link}" for link in range(self.links)} for node in nodes
             ],
             "/storage": STORAGES,
+            "/cluster/tasks": [start(100, 1)],
             **{f"/nodes/{vm.node}/qemu/{vmid}/config": {"scsi0": f"{vm.storage}:disk"} for vmid, vm in vms.items()},
             **self.replies,
         }
@@ -120,6 +127,13 @@ def test_node_row_tells_the_fate_of_each_guest() -> None:
 def test_master_takes_longer_and_a_busy_target_needs_no_lock() -> None:
     forecast = what_if(Cluster([Vm("a", "n1"), Vm("b", "n2"), Vm("c", "n3")]).site())
     assert [row(forecast, "node", node).guests[0].starts for node in ("n1", "n2")] == [(170, 205), (120, 155)]
+
+
+@pytest.mark.parametrize(("tasks", "latest"), [([start(100, 38)], [195, 195, 235]), ([], [180, 180, 205])])
+def test_guests_wait_for_a_worker_as_long_as_starts_take(tasks: list[dict[str, Any]], latest: list[int]) -> None:
+    replies = {"/cluster/tasks": tasks, "/cluster/options": {"max_workers": 2}}
+    guests = row(what_if(Cluster([Vm("", "n2")] * 6, replies=replies).site()), "node", "n2").guests
+    assert [guest.starts for guest in guests if guest.nodes == ("n1",)] == [(120, end) for end in latest]
 
 
 def test_measured_boot_decides_about_the_rto() -> None:
