@@ -16,8 +16,9 @@ from pytest_pveha.scenario.events import EVENTS, Event, Happening
 from pytest_pveha.scenario.objectives import Objectives
 from pytest_pveha.selection.suite_test import suite_test
 
-GIVEN = ("run", "faults")
-"""Arguments of an event's function that are no fixtures: they end with the event, and its tests go on."""
+GIVEN = ("run", "faults", "repeated")
+"""Arguments of an event's function that are no fixtures. ``run`` and ``faults`` end with the event, and its tests go
+on. ``repeated`` says whether the run has played this event to its end before, on another target."""
 
 
 def event(**marker: Any) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
@@ -64,11 +65,13 @@ def _happen(kind: Event, play: Callable[..., Any], request: pytest.FixtureReques
     assert now is not None
     run.journal.name_event(now.id)
     if not now.begun:
+        played = [one for one in run.events.values() if one.begun and one.error is None]
+        repeated = any(one.id.startswith(f"{kind.name}[") for one in played)
         now.begun = True
         with run.happening(now, kind):
             try:
                 scenario = run.run(Objectives(run.declared, kind.name), keep_going=True)
-                given = {"run": scenario, "faults": Faults(scenario)}
+                given = {"run": scenario, "faults": Faults(scenario), "repeated": repeated}
                 arguments = {name: given[name] for name in GIVEN if name in signature(play).parameters}
                 now.result = play(**values, **arguments)
                 scenario.before_claims()

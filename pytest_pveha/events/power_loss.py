@@ -21,6 +21,9 @@ from pytest_pveha.scenario.site_ceph import SiteCeph
 from pytest_pveha.scenario.site_guests import SiteGuests
 from pytest_pveha.scenario.site_nodes import SiteNodes
 
+FOR_RELAPSES, BRIEFLY = "4 min", "20 s"
+"""How long the site is watched after the node's return: undisturbed once in a run, and otherwise by the next tests."""
+
 
 @dataclass(frozen=True, slots=True)
 class PowerLoss:
@@ -47,7 +50,7 @@ class PowerLoss:
         return self.stored
 
 
-@event(blast="one node and its guests", expected="20 min", breaks=("power-cut",))
+@event(blast="one node and its guests", expected="10 min", breaks=("power-cut",))
 def power_loss(
     victim: Node,
     lost: Guests,
@@ -57,6 +60,7 @@ def power_loss(
     guests: SiteGuests,
     run: Scenario,
     faults: Faults,
+    repeated: bool,
 ) -> PowerLoss:
     """A node loses power: HA fences it and starts its guests elsewhere, and then it returns."""
     others = nodes - {victim}
@@ -93,7 +97,7 @@ def power_loss(
     if before.stored:
         run.expect(ceph.all_up(before.stored), within="10 min", topic="ceph")
         run.expect(ceph.clean(), within="60 min", topic="ceph")
-    run.hold("8 min")
+    run.hold(BRIEFLY if repeated else FOR_RELAPSES)
     run.expect(homes.reached(lost), within="30 s", topic="homes")
     if before.replicated:
         run.expect(replication.synced(before.replicated, trigger=True), within="40 min", topic="replicas")

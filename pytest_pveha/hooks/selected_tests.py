@@ -177,10 +177,12 @@ class SelectedTests:
         items[:] = [item for item in items if item not in removed]
 
     def _leave_out_surplus(self, items: list[pytest.Item]) -> None:
-        """Remove power losses that the scope ``covering`` doesn't need."""
-        if self.scope != "covering" or self._inventory is None:
+        """Remove the tests that a small scope doesn't need, because others inject their faults."""
+        if self.scope not in SCOPES[:2] or self._inventory is None or self.campaign is not None:
             return
-        tests = covering.surplus(suite_tests(items), len(self._inventory.model.nodes))
+        tests = covering.repeated(suite_tests(items))
+        if self.scope == "covering":
+            tests += covering.surplus(suite_tests(items), len(self._inventory.model.nodes))
         self._covered = [test.row(why.COVERED()) for test in tests]
         removed = {test.item for test in tests}
         items[:] = [item for item in items if item not in removed]

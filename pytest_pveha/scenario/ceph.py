@@ -18,9 +18,10 @@ from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
 
 WINDOW = 1800.0
-"""A rebuild is waited for that is foretold to take at most so many seconds; of another one ten minutes are watched."""
+"""We wait for the end of a rebuild that should take at most so many seconds."""
 
-WATCHED = 600.0
+WATCHED = 60.0
+"""Seconds for which a longer rebuild is watched. Ceph needs as long again to move the copies back."""
 
 LATE = 2.0
 """How many times as long as foretold it may take: the rate is believed, and copies wait for each other's OSDs."""

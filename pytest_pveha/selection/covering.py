@@ -1,6 +1,7 @@
 """The scope ``covering``: every fault in every role, and every node loses power once.
 
-A node loses its power in several tests, so the event ``power_loss`` needs to hit only the others.
+A node loses its power in several tests, so the event ``power_loss`` needs to hit only the others. Tests that only
+repeat the faults of other selected tests are left out.
 """
 
 from __future__ import annotations
@@ -15,6 +16,29 @@ POWER = frozenset({"power-cut", "power-cut-by-peer"})
 
 EVENT = "power_loss"
 """The event that hits the nodes that no other test takes the power from."""
+
+REPEATS = {
+    "test_rolling_reboot": {
+        f"{test}[{role}]"
+        for test in ("test_clean_reboot", "test_maintenance_on_and_off")
+        for role in ("other-1", "crm-master")
+    },
+    "test_killed_daemon_resets_its_node[other-1-pve-ha-lrm]": {
+        "test_killed_daemon_resets_its_node[other-1-watchdog-mux]",
+    },
+    # the LRM of a minority stops feeding its watchdog, too
+    "test_starved_lrm_resets_its_node[other-1]": {
+        "test_hang_of_one_node[other-1]",
+        "test_minority_stops_before_majority_starts[other-1]",
+    },
+}
+"""Test → the tests that together inject the same faults in the same roles."""
+
+
+def repeated(tests: Sequence[SuiteTest]) -> list[SuiteTest]:
+    """Return the selected tests whose faults other selected tests inject in every role."""
+    names = [test.id.rpartition("::")[2] for test in tests]
+    return [test for test, name in zip(tests, names, strict=True) if name in REPEATS and REPEATS[name] <= {*names}]
 
 
 def surplus(tests: Sequence[SuiteTest], nodes: int) -> list[SuiteTest]:

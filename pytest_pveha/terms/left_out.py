@@ -21,7 +21,9 @@ FILE_SKIPPED: Final = _reason("file-skipped", "it was skipped as a whole", "Give
 OUTSIDE_SCOPE: Final = _reason("outside-scope", "scope {scope}", "Run with --pveha-scope all")
 OUTSIDE_PRESET: Final = _reason("outside-preset", "preset {preset}", "Run without --pveha-preset")
 COVERED: Final = _reason(
-    "covered", "other tests take the power from the other nodes (scope covering)", "Run with --pveha-scope all"
+    "covered",
+    "other tests of this run inject the same faults",
+    "Select it with -k, or run with --pveha-scope all",
 )
 LATER: Final = _reason("later-run", "it does not fit into {within}; planned for run {number}", _AGAIN)
 TOO_LONG: Final = _reason(

@@ -9,7 +9,7 @@ from pytest_pveha.observe.guests import started_again
 
 @pytest.mark.destructive(
     blast="one node and its guests, and one more guest",
-    expected="9 min",
+    expected="7 min 30 s",
     breaks=("power-cut", "guest-killed"),
     combined=True,
 )

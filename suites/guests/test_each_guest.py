@@ -13,7 +13,7 @@ from pytest_pveha.observe import ha
 from pytest_pveha.observe.guests import answers, runs_on, started_again, untouched
 
 
-@pytest.mark.destructive(blast="one guest", expected="50 s", breaks=("guest-killed",))
+@pytest.mark.destructive(blast="one guest", expected="45 s", breaks=("guest-killed",))
 def test_killed(guest, home, faults, run, objectives):
     """When a guest's process is killed, HA restarts it on the same node, and it responds again within its RTO."""
     run.watch(guest)
@@ -25,7 +25,7 @@ def test_killed(guest, home, faults, run, objectives):
     run.claim(lost_writes([guest]), none=True)
 
 
-@pytest.mark.destructive(blast="one guest", expected="1 min 40 s", breaks=("guest-moved",))
+@pytest.mark.destructive(blast="one guest", expected="1 min 30 s", breaks=("guest-moved",))
 @pytest.mark.needs(nodes=2)
 def test_migrated_there_and_back(guest, home, guests, faults, run, objectives):
     """A guest responds after migration to nodes where its network is untried, and is down less than its RTO in all."""
@@ -43,7 +43,7 @@ def test_migrated_there_and_back(guest, home, guests, faults, run, objectives):
     run.claim(write_stall([guest]), at_most=objectives.write_stall)
 
 
-@pytest.mark.destructive(blast="one guest", expected="2 min 10 s", breaks=("guest-moved",))
+@pytest.mark.destructive(blast="one guest", expected="1 min 40 s", breaks=("guest-moved",))
 @pytest.mark.needs(nodes=2)
 def test_relocated(guest, home, guests, faults, run, objectives):
     """A relocated guest stops, starts on another node within its RTO, and returns to its own node."""
@@ -59,16 +59,16 @@ def test_relocated(guest, home, guests, faults, run, objectives):
     run.claim(lost_writes([guest]), none=True)
 
 
-@pytest.mark.destructive(blast="one guest's network", expected="2 min 20 s", breaks=("bridge-down",))
+@pytest.mark.destructive(blast="one guest's network", expected="1 min", breaks=("bridge-down",))
 def test_without_its_network(guest, home, faults, run):
     """HA does nothing for a guest that loses its network, as it only watches processes: somebody has to act."""
     run.watch(guest)
     with faults.bridge_down(guest):
-        run.hold("2 min")
+        run.hold("40 s")
         run.expect(untouched(guest, on=home), within="30 s")
     run.expect(answers(guest), within="2 min")
 
-    run.claim(downtime([guest]), at_least=115)
+    run.claim(downtime([guest]), at_least=35)
 
 
 @pytest.mark.destructive(blast="the node with the most guests", expected="20 min", breaks=("power-cut",))

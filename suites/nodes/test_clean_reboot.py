@@ -25,7 +25,7 @@ def test_clean_power_off(victim, residents, policy, nodes, guests, faults, run, 
     with faults.clean_power_off(victim):
         run.expect(policy.on_power_off.going, within="15 min")
         run.expect(ha.membership_lost(victim), within="10 min")
-        run.hold("2 min")
+        run.hold("90 s")
         run.expect(policy.on_power_off.away, within="5 min")
         run.expect(policy.on_power_off.fence, within="1 min")
     run.expect(ha.online(victim), within="15 min")

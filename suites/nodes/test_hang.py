@@ -13,7 +13,7 @@ from pytest_pveha.judge import (
 from pytest_pveha.observe import ha, life
 
 
-@pytest.mark.destructive(blast="one node and its guests", expected="7 min", breaks=("daemons-frozen",))
+@pytest.mark.destructive(blast="one node and its guests", expected="6 min", breaks=("daemons-frozen",))
 @pytest.mark.roles("other")
 @pytest.mark.needs(losses=1)
 def test_hang_of_one_node(victim, residents, nodes, guests, faults, run, objectives):
@@ -25,7 +25,7 @@ def test_hang_of_one_node(victim, residents, nodes, guests, faults, run, objecti
         run.expect(ha.answering(residents), within="20 min")
     run.expect(ha.online(victim), within="15 min")
     run.expect(ha.quorum_whole(), within="2 min")
-    run.hold("2 min")
+    run.hold("20 s")
     run.expect(ha.answering(guests), within="2 min")
 
     run.claim(recovery_time(residents), at_most=objectives.rto)

@@ -20,7 +20,7 @@ LEFT = 60
 """Seconds in which HA must call the node online again (measured: 14)."""
 
 
-@pytest.mark.destructive(blast="one node's guests move", expected="5 min", breaks=("maintenance",))
+@pytest.mark.destructive(blast="one node's guests move", expected="3 min", breaks=("maintenance",))
 @pytest.mark.roles("other", "crm-master")
 @pytest.mark.needs(losses=1)
 def test_maintenance_on_and_off(victim, residents, homes, nodes, guests, faults, run, objectives):
@@ -35,7 +35,7 @@ def test_maintenance_on_and_off(victim, residents, homes, nodes, guests, faults,
     run.expect(homes.returned(residents, victim), within="10 min")
     run.expect(node.not_fenced(victim), within="1 min")
     run.expect(ha.answering(guests), within="10 min")
-    run.hold("2 min")
+    run.hold("20 s")
 
     run.claim(time_away(residents, victim), at_most=EMPTIED)
     run.claim(time_to_leave(victim), at_most=LEFT)

@@ -14,7 +14,7 @@ from pytest_pveha.judge import (
 from pytest_pveha.observe import ha, placement
 
 
-@pytest.mark.destructive(blast="one node and its guests", expected="8 min", breaks=("mains-cut", "cord-pulled"))
+@pytest.mark.destructive(blast="one node and its guests", expected="7 min 30 s", breaks=("mains-cut", "cord-pulled"))
 @pytest.mark.roles("other", "crm-master")
 @pytest.mark.needs(losses=1, mains=True)
 def test_physical_power_cut(victim, residents, nodes, guests, faults, run, objectives):
@@ -28,7 +28,7 @@ def test_physical_power_cut(victim, residents, nodes, guests, faults, run, objec
         run.expect(ha.answering(residents), within="20 min")
     run.expect(ha.online(victim), within="15 min")
     run.expect(ha.quorum_whole(), within="2 min")
-    run.hold("2 min")
+    run.hold("20 s")
     run.expect(ha.answering(guests), within="2 min")
 
     run.claim(recovery_time(residents), at_most=objectives.rto)

@@ -31,7 +31,7 @@ def test_killed_daemon_resets_its_node(victim, daemon, residents, nodes, guests,
     run.claim(half_alive(residents, victim), none=True)
 
 
-@pytest.mark.destructive(blast="one node and its guests", expected="7 min", breaks=("daemons-frozen",))
+@pytest.mark.destructive(blast="one node and its guests", expected="6 min 30 s", breaks=("daemons-frozen",))
 @pytest.mark.roles("each")
 @pytest.mark.needs(losses=1)
 def test_starved_lrm_resets_its_node(victim, residents, nodes, guests, faults, run):

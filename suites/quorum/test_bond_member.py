@@ -6,7 +6,7 @@ from pytest_pveha.judge import downtime, fences, membership_changes, quorum_loss
 from pytest_pveha.observe import ha, quorum
 
 
-@pytest.mark.destructive(blast="nothing: the bond's others carry on", expected="3 min", breaks="bond-member-loss")
+@pytest.mark.destructive(blast="nothing: the bond's others carry on", expected="1 min 30 s", breaks="bond-member-loss")
 @pytest.mark.roles("other", "crm-master")
 def test_bond_member_loss(victim, nodes, guests, faults, run):
     """When a network bond of a node loses any one member, no corosync link, membership or guest is lost."""

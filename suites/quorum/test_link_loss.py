@@ -6,7 +6,7 @@ from pytest_pveha.judge import downtime, fences, membership_changes, quorum_loss
 from pytest_pveha.observe import ha, quorum
 
 
-@pytest.mark.destructive(blast="nothing", expected="2 min 40 s", breaks=("link-loss",))
+@pytest.mark.destructive(blast="nothing", expected="1 min 20 s", breaks=("link-loss",))
 @pytest.mark.needs(second_link=True, proxmox=False)
 def test_loss_of_a_link_everywhere(link, nodes, guests, faults, run):
     """When a corosync link fails on all nodes, no node loses its membership or quorum, and no guest is interrupted."""
@@ -14,10 +14,10 @@ def test_loss_of_a_link_everywhere(link, nodes, guests, faults, run):
     run.watch(guests, nodes)
     run.witness(nodes)
     with faults.link_loss(nodes, link):
-        run.hold("90 s")
+        run.hold("1 min")
     run.expect(quorum.link_up(nodes, link), within="1 min")
     run.expect(ha.quorum_whole(), within="1 min")
-    run.hold("1 min")
+    run.hold("10 s")
 
     run.claim(membership_changes(nodes), none=True)
     run.claim(quorum_losses(nodes), none=True)
@@ -25,7 +25,7 @@ def test_loss_of_a_link_everywhere(link, nodes, guests, faults, run):
     run.claim(downtime(guests), at_most=5)
 
 
-@pytest.mark.destructive(blast="nothing", expected="2 min 40 s", breaks=("link-loss",))
+@pytest.mark.destructive(blast="nothing", expected="50 s", breaks=("link-loss",))
 @pytest.mark.needs(second_link=True, proxmox=False)
 def test_loss_of_a_link_of_one_node(link, node, nodes, guests, faults, run):
     """When one node loses a corosync link, no node loses its membership or quorum, and no guest is interrupted."""
@@ -33,10 +33,10 @@ def test_loss_of_a_link_of_one_node(link, node, nodes, guests, faults, run):
     run.watch(guests, nodes)
     run.witness(nodes)
     with faults.link_loss(nodes.only(node), link):
-        run.hold("90 s")
+        run.hold("30 s")
     run.expect(quorum.link_up(nodes, link), within="1 min")
     run.expect(ha.quorum_whole(), within="1 min")
-    run.hold("1 min")
+    run.hold("10 s")
 
     run.claim(membership_changes(nodes), none=True)
     run.claim(quorum_losses(nodes), none=True)

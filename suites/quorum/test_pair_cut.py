@@ -11,10 +11,10 @@ from pytest_pveha.judge import (
     overlaps,
     quorum_losses,
 )
-from pytest_pveha.observe import ha, quorum
+from pytest_pveha.observe import ha, quorum, upkeep
 
 
-@pytest.mark.destructive(blast="quorum, for some seconds", expected="4 min", breaks=("partition",))
+@pytest.mark.destructive(blast="quorum, for some seconds", expected="1 min 40 s", breaks=("partition",))
 @pytest.mark.needs(nodes=3)
 def test_short_cut_between_two_nodes(nodes, guests, ring, faults, run):
     """If two nodes can't reach each other for some seconds, one may lose quorum, but no guest is interrupted."""
@@ -24,7 +24,8 @@ def test_short_cut_between_two_nodes(nodes, guests, ring, faults, run):
     run.expect_news("slow-round")
     faults.blip_of_pair(one, other, lasting=duration)
     run.expect(ha.quorum_whole(), within="1 min")
-    run.hold("2 min")
+    run.hold("15 s")
+    run.expect(upkeep.ha_working(nodes), within="2 min")
 
     run.claim(quorum_losses(nodes), at_most=1)
     run.claim(downtime(guests), at_most=5)
@@ -33,7 +34,7 @@ def test_short_cut_between_two_nodes(nodes, guests, ring, faults, run):
     run.claim(collateral_resets(), none=True)
 
 
-@pytest.mark.destructive(blast="nothing", expected="4 min", breaks=("partition",))
+@pytest.mark.destructive(blast="nothing", expected="1 min 40 s", breaks=("partition",))
 @pytest.mark.needs(nodes=4)
 def test_cut_that_the_token_does_not_need(nodes, guests, ring, faults, run):
     """If two nodes can't reach each other that don't hand on corosync's token to each other, nothing happens."""
@@ -43,7 +44,8 @@ def test_cut_that_the_token_does_not_need(nodes, guests, ring, faults, run):
     run.expect_news("retransmits")
     faults.blip_of_pair(one, other, lasting=duration)
     run.expect(ha.quorum_whole(), within="1 min")
-    run.hold("1 min")
+    run.hold("15 s")
+    run.expect(upkeep.ha_working(nodes), within="2 min")
 
     run.claim(membership_changes(nodes), none=True)
     run.claim(quorum_losses(nodes), none=True)
@@ -52,7 +54,7 @@ def test_cut_that_the_token_does_not_need(nodes, guests, ring, faults, run):
     run.claim(collateral_resets(), none=True)
 
 
-@pytest.mark.destructive(blast="all nodes and guests", expected="12 min", breaks=("partition",), site_reset=True)
+@pytest.mark.destructive(blast="all nodes and guests", expected="7 min 30 s", breaks=("partition",), site_reset=True)
 @pytest.mark.needs(nodes=3)
 def test_long_cut_between_two_nodes(pair, nodes, guests, faults, run, objectives):
     """If two nodes can't reach each other for minutes, at most one is quorate, and all guests return in time."""
@@ -67,7 +69,7 @@ def test_long_cut_between_two_nodes(pair, nodes, guests, faults, run, objectives
     run.expect(ha.started(guests, on=nodes), within="10 min")
     run.expect(ha.answering(guests), within="20 min")
     run.expect(ha.quorum_whole(), within="2 min")
-    run.hold("2 min")
+    run.hold("30 s")
 
     run.claim(downtime(guests), at_most=run.outage_limit(objectives.rto))
     run.claim(overlaps(guests, nodes), none=True)

@@ -18,10 +18,10 @@ from pytest_pveha.judge import (
     write_slowdown,
     write_stall,
 )
-from pytest_pveha.observe import ha, placement, quorum
+from pytest_pveha.observe import ha, placement, quorum, upkeep
 
 
-@pytest.mark.destructive(blast="the nodes cut off and their guests", expected="8 min", breaks=("partition",))
+@pytest.mark.destructive(blast="the nodes cut off and their guests", expected="6 min 30 s", breaks=("partition",))
 @pytest.mark.needs(nodes=3)
 def test_minority_stops_before_majority_starts(minority, nodes, guests, ring, faults, run, objectives):
     """Nodes cut off as a minority stop writing and reset themselves before the majority starts their HA guests."""
@@ -41,7 +41,7 @@ def test_minority_stops_before_majority_starts(minority, nodes, guests, ring, fa
         run.expect(ha.answering(stranded), within="20 min")
     run.expect(ha.all_online(minority), within="15 min")
     run.expect(ha.quorum_whole(), within="2 min")
-    run.hold("2 min")
+    run.hold("20 s")
     run.expect(ha.answering(guests), within="2 min")
 
     run.claim(recovery_time(stranded), at_most=objectives.rto)
@@ -81,7 +81,7 @@ def test_idle_minority_is_left_alone(idle, nodes, guests, ring, faults, run):
     run.claim(collateral_resets(), none=True)
 
 
-@pytest.mark.destructive(blast="the nodes cut off, for some seconds", expected="2 min 30 s", breaks=("partition",))
+@pytest.mark.destructive(blast="the nodes cut off, for some seconds", expected="1 min", breaks=("partition",))
 @pytest.mark.needs(nodes=3, proxmox=False)
 def test_short_cut_resets_nobody(minority, nodes, guests, ring, faults, run):
     """A cut of the corosync network for some seconds resets and fences no node, and interrupts no guest."""
@@ -90,7 +90,8 @@ def test_short_cut_resets_nobody(minority, nodes, guests, ring, faults, run):
     run.witness(nodes)
     faults.blip(minority, lasting=duration)
     run.expect(ha.quorum_whole(), within="1 min")
-    run.hold("2 min")
+    run.hold("15 s")
+    run.expect(upkeep.ha_working(nodes), within="2 min")
 
     run.claim(rejoins(nodes), at_most=1)
     run.claim(downtime(guests), at_most=5)
@@ -99,7 +100,7 @@ def test_short_cut_resets_nobody(minority, nodes, guests, ring, faults, run):
     run.claim(collateral_resets(), none=True)
 
 
-@pytest.mark.destructive(blast="the nodes cut off, for some seconds", expected="2 min 20 s", breaks=("partition",))
+@pytest.mark.destructive(blast="the nodes cut off, for some seconds", expected="40 s", breaks=("partition",))
 @pytest.mark.roles("other")
 @pytest.mark.needs(nodes=3, proxmox=False)
 @pytest.mark.parametrize("direction", ["in", "out"])
@@ -113,7 +114,8 @@ def test_one_way_cut_is_a_cut(minority, direction, nodes, guests, ring, faults, 
         run.expect(quorum.kept(majority), within="5 s")
         run.expect(quorum.refuses_writes(minority), within="5 s")
     run.expect(ha.quorum_whole(), within="1 min")
-    run.hold("2 min")
+    run.hold("15 s")
+    run.expect(upkeep.ha_working(nodes), within="2 min")
 
     run.claim(both_quorate(minority, majority), at_most=ring.settles)
     run.claim(overlaps(guests, nodes), none=True)

@@ -6,7 +6,7 @@ from pytest_pveha.judge import downtime, fences, membership_changes, quorum_loss
 from pytest_pveha.observe import ha, quorum
 
 
-@pytest.mark.destructive(blast="the quorum device's votes", expected="2 min 30 s", breaks=("qdevice-loss",))
+@pytest.mark.destructive(blast="the quorum device's votes", expected="2 min", breaks=("qdevice-loss",))
 @pytest.mark.needs(quorum_device=True, proxmox=False)
 def test_cluster_spares_the_quorum_device(nodes, guests, faults, run):
     """The cluster stays quorate without its quorum device, and counts its votes again when the device returns."""
@@ -19,7 +19,7 @@ def test_cluster_spares_the_quorum_device(nodes, guests, faults, run):
         run.hold("1 min")
     run.expect(quorum.device_votes(nodes), within="1 min")
     run.expect(ha.quorum_whole(), within="1 min")
-    run.hold("1 min")
+    run.hold("20 s")
 
     run.claim(quorum_losses(nodes), none=True)
     run.claim(membership_changes(nodes), none=True)

@@ -17,14 +17,14 @@ from pytest_pveha.judge import (
     time_to_quorum,
     write_slowdown,
 )
-from pytest_pveha.observe import ha, quorum
+from pytest_pveha.observe import ha, quorum, upkeep
 from pytest_pveha.scenario.objectives import WITHOUT_QUORUM
 
 GIVEN_UP = 60 + 10 + 2
 """Seconds after the last feed: the timeouts of multiplexer and hardware, and two for the reset (watchdog-mux.c)."""
 
 
-@pytest.mark.destructive(blast="quorum, for some seconds", expected="3 min", breaks=("partition",))
+@pytest.mark.destructive(blast="quorum, for some seconds", expected="1 min 30 s", breaks=("partition",))
 @pytest.mark.needs(nodes=3)
 def test_short_loss_of_quorum_resets_nobody(nodes, guests, ring, faults, run):
     """When all nodes lose quorum for some seconds, no node is reset or fenced, and no guest is interrupted."""
@@ -33,7 +33,8 @@ def test_short_loss_of_quorum_resets_nobody(nodes, guests, ring, faults, run):
     run.witness(nodes)
     faults.blip_of_quorum(majority, lasting=duration)
     run.expect(ha.quorum_whole(), within="1 min")
-    run.hold("2 min")
+    run.hold("15 s")
+    run.expect(upkeep.ha_working(nodes), within="2 min")
 
     run.claim(quorum_losses(nodes), at_least=len(nodes))
     run.claim(both_quorate(majority, nodes - majority), at_most=ring.settles)
@@ -42,7 +43,7 @@ def test_short_loss_of_quorum_resets_nobody(nodes, guests, ring, faults, run):
     run.claim(collateral_resets(), none=True)
 
 
-@pytest.mark.destructive(blast="all nodes and guests", expected="10 min", breaks=("partition",), site_reset=True)
+@pytest.mark.destructive(blast="all nodes and guests", expected="9 min", breaks=("partition",), site_reset=True)
 @pytest.mark.needs(nodes=3)
 def test_long_loss_of_quorum_resets_the_site(nodes, guests, ring, faults, run, objectives):
     """If quorum stays lost, no node writes, each node with HA guests resets itself in time, and all return."""
@@ -59,7 +60,7 @@ def test_long_loss_of_quorum_resets_the_site(nodes, guests, ring, faults, run, o
     run.expect(ha.started(guests, on=nodes), within="10 min")
     run.expect(ha.answering(guests), within="20 min")
     run.expect(ha.quorum_whole(), within="2 min")
-    run.hold("2 min")
+    run.hold("30 s")
 
     run.claim(starved_for(guarding), at_least=60)
     run.claim(last_reset(guarding), at_most=ring.gives_up + GIVEN_UP)

@@ -20,7 +20,7 @@ PEERING = 30
 
 
 @pytest.mark.destructive(
-    blast="one node's OSDs; on the public network its guests' disks", expected="5 min", breaks=("ceph-network-cut",)
+    blast="one node's OSDs; on the public network its guests' disks", expected="3 min", breaks=("ceph-network-cut",)
 )
 @pytest.mark.roles("other")
 @pytest.mark.needs(ceph=True)
@@ -32,10 +32,9 @@ def test_network_of_one_host(victim, network, ceph, guests, faults, run, objecti
     run.watch_ceph()
     with faults.ceph_network_cut(victim, network):
         run.expect(ceph_state.all_down(osds), within="1 min")
-        run.hold("2 min")
+        run.hold("1 min")
     run.expect(ceph_state.all_up(osds), within="10 min")
     run.expect(ceph_state.clean(), within="30 min")
-    run.hold("1 min")
     run.expect(ha.answering(guests), within="2 min")
 
     run.claim(write_stall(spared), at_most=objectives.write_stall)

@@ -21,7 +21,7 @@ PEERING = 30
 """Seconds in which placement groups must be served again after an OSD is lost or returns."""
 
 
-@pytest.mark.destructive(blast="one OSD", expected="3 min", breaks=("osd-killed",))
+@pytest.mark.destructive(blast="one OSD", expected="1 min 30 s", breaks=("osd-killed",))
 @pytest.mark.roles("other")
 @pytest.mark.needs(ceph=True)
 def test_killed_osd_comes_back(victim, ceph, guests, faults, run, objectives):
@@ -32,7 +32,7 @@ def test_killed_osd_comes_back(victim, ceph, guests, faults, run, objectives):
     with faults.osd_killed(osd):
         run.expect(ceph_state.back(osd), within="5 min")
     run.expect(ceph_state.clean(), within="15 min")
-    run.hold("2 min")
+    run.hold("20 s")
     run.expect(ha.answering(guests), within="2 min")
 
     run.claim(write_stall(guests), at_most=objectives.write_stall)
@@ -43,7 +43,7 @@ def test_killed_osd_comes_back(victim, ceph, guests, faults, run, objectives):
     run.claim(flaps([osd]), none=True)
 
 
-@pytest.mark.destructive(blast="one OSD", expected="15 min", breaks=("osd-lost",))
+@pytest.mark.destructive(blast="one OSD", expected="13 min", breaks=("osd-lost",))
 @pytest.mark.roles("other")
 @pytest.mark.needs(ceph=True)
 def test_lost_osd_is_rebuilt(victim, ceph, guests, faults, run, objectives):
@@ -59,7 +59,7 @@ def test_lost_osd_is_rebuilt(victim, ceph, guests, faults, run, objectives):
         run.expect(loss.mended(), within=loss.mended_within)
     run.expect(ceph_state.all_up([osd]), within="10 min")
     run.expect(ceph_state.clean(), within="60 min")
-    run.hold("2 min")
+    run.hold("20 s")
     run.expect(ha.answering(guests), within="2 min")
 
     run.claim(write_stall(guests), at_most=objectives.write_stall)

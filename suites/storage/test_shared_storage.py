@@ -16,7 +16,7 @@ from pytest_pveha.readiness.storage import redundant
 
 
 @pytest.mark.destructive(
-    blast="the guests whose disks lie there: their writes hang", expected="3 min", breaks=("storage-cut",)
+    blast="the guests whose disks lie there: their writes hang", expected="2 min", breaks=("storage-cut",)
 )
 @pytest.mark.needs(storages=True)
 def test_guests_outlast_a_silent_server(served, nodes, guests, faults, run, objectives):
@@ -28,7 +28,7 @@ def test_guests_outlast_a_silent_server(served, nodes, guests, faults, run, obje
     with faults.storage_cut(served, lasting="30 s"):
         run.expect(storages.noticed(served, nodes), within="30 s")
         run.hold_broken("30 s")
-    run.hold("2 min")
+    run.hold("1 min")
     run.expect(storages.active(served, nodes), within="1 min")
     run.expect(ha.answering(guests), within="2 min")
     run.expect(storages.errors_read(waiting), within="30 s")

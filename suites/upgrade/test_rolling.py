@@ -7,7 +7,7 @@ from pytest_pveha.observe import ha, upkeep
 
 
 @pytest.mark.destructive(
-    blast="every node in turn, its guests moved away first", expected="19 min", breaks=("maintenance", "clean-reboot")
+    blast="every node in turn, its guests moved away first", expected="18 min", breaks=("maintenance", "clean-reboot")
 )
 @pytest.mark.needs(losses=1)
 def test_rolling_reboot(nodes, guests, faults, run, objectives):
@@ -25,7 +25,7 @@ def test_rolling_reboot(nodes, guests, faults, run, objectives):
 
     run.watch(guests, nodes)
     run.in_turn(nodes, update)
-    run.hold("2 min")
+    run.hold("20 s")
     run.expect(ha.quorum_whole(), within="2 min")
     run.expect(upkeep.same_version(nodes), within="1 min")
 
@@ -34,7 +34,7 @@ def test_rolling_reboot(nodes, guests, faults, run, objectives):
     run.claim(fences(), none=True)
 
 
-@pytest.mark.destructive(blast="the HA daemons of every node, in turn", expected="4 min", breaks="service-restarted")
+@pytest.mark.destructive(blast="the HA daemons of every node, in turn", expected="150 s", breaks="service-restarted")
 @pytest.mark.needs(nodes=2)
 def test_rolling_restart_of_ha(nodes, guests, faults, run, objectives):
     """When LRM and CRM restart on one node after another, as in an update of HA, no guest is interrupted."""
@@ -49,7 +49,7 @@ def test_rolling_restart_of_ha(nodes, guests, faults, run, objectives):
 
     run.watch(guests, nodes)
     run.in_turn(nodes, update)
-    run.hold("2 min")
+    run.hold("20 s")
     run.expect(ha.quorum_whole(), within="2 min")
     run.expect(upkeep.same_version(nodes), within="1 min")
 

@@ -56,7 +56,7 @@ CLEANLY = ("reboot", "shutdown")
 
 @pytest.mark.proof
 def test_five_nodes_are_proven_in_one_night(tmp_path: Path) -> None:
-    """Only the consent is edited. The night is accepted within 6 hours and 20 node losses, and as long as estimated."""
+    """Only the consent is edited. The night is accepted within 4 hours and 20 node losses, and as long as estimated."""
     with undescribed(tmp_path, json.dumps(SITE)) as site:
         describe_and_plan(site)
         shell = site.shell
@@ -82,9 +82,9 @@ def test_five_nodes_are_proven_in_one_night(tmp_path: Path) -> None:
     assert verdict["verdict"] == "accepted (covering, simulated)", output
     answers = {row["id"]: row["verdict"] for row in verdict["requirements"]}
     assert {answers[name] for name in ("hard-failure", "failover-failback", "watchdog", "ceph")} == {"accepted"}
-    assert took <= 6 * 3600
+    assert took <= 4 * 3600
     assert len(losses) <= 20
-    assert [row["why"] for row in deaths].count("reboot") == 2 + len(NODES), "once per role, and the rolling reboot"
+    assert [row["why"] for row in deaths].count("reboot") == 2, "once per role"
     assert str(last.test).endswith("::test_long_loss_of_quorum_resets_the_site")
     assert sorted(in_last) == NODES
     assert {row["node"] for row in losses if row["why"] == "power off"} == set(NODES)

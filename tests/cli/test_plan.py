@@ -48,10 +48,10 @@ def test_a_simulated_site_is_planned_for(project: Shell) -> None:
     assert document["connected"] is True
     (other,), (master,) = (test["targets"] for test in document["tests"])
     assert other["name"] != master["name"], "no node is struck twice"
-    assert f"  1  power-cut, on {other['name']} (other-1): about 20 min" in done.lines
+    assert f"  1  power-cut, on {other['name']} (other-1): about 10 min" in done.lines
     assert "vm:107 build-box (bystander, not in HA, not in the inventory, permitted)" in done.out
-    assert f"  2  power-cut, on {master['name']} (crm-master): about 20 min" in done.lines
-    assert "2 tests would break something (scope one-per-role), about 40 min in all" in done.lines
+    assert f"  2  power-cut, on {master['name']} (crm-master): about 10 min" in done.lines
+    assert "2 tests would break something (scope one-per-role), about 20 min in all" in done.lines
     assert "GRANTED now: all 2, because the site is simulated; nothing was touched" in done.lines
     assert not (project.place / "reports").exists()
     assert not list(Path(project.environment["PVEHA_RUNTIME"]).glob("pveha-*/*/site.json"))
@@ -70,15 +70,15 @@ def test_one_page_says_who_is_down_for_how_long(shell: Shell) -> None:
     assert done.lines[idle].split()[0] == done.lines[idle + 1].split()[0]
     total, estimate = re.findall(r"about (.+?) (?:in all|for \d+ tests)", done.out)
     assert total == estimate
-    # 16 tests can lose one node, and four can reset all three
-    assert "expect up to 56 fencing e-mails: Proxmox VE sends two for each node that HA fences" in done.lines
+    # 14 tests can lose one node, and four can reset all three
+    assert "expect up to 52 fencing e-mails: Proxmox VE sends two for each node that HA fences" in done.lines
 
 
 def test_a_test_that_takes_longer_than_a_run_may_is_left_out(project: Shell) -> None:
     """A power loss takes 20 minutes. The plan says which limit would include it."""
     done = project.pveha("plan", "--no-connect", SIMULATED, "--", "--pveha-within", "5 min")
     assert "NOTHING would be broken" in done.lines
-    assert '--pveha-within "20 min"' in done.out
+    assert '--pveha-within "10 min"' in done.out
 
 
 def test_it_is_the_selection_of_the_run(project: Shell) -> None:

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
     from pytest_pveha.sim.world.model import Guest, GuestProcess
 
-_TEST = "suites/nodes/test_watchdog.py::test_starved_lrm_resets_its_node[other-1]"
+_TEST = "suites/nodes/test_hang.py::test_hang_of_one_node[other-1]"
 
 
 def _started_anew(site: Site) -> Callable[[Guest], bool]:
