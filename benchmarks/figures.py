@@ -1,6 +1,6 @@
 """The project's figures, with the machine's load beside them.
 
-python benchmarks/figures.py [--seeds 20] [--only demo world truth load history sites paths clock ceph requests reading]
+python benchmarks/figures.py [--seeds 20] [--only PART...]
 """
 
 from __future__ import annotations
@@ -37,6 +37,7 @@ from pytest_pveha.comparison.noise import compare  # noqa: E402
 from pytest_pveha.history import Entry, read_runs  # noqa: E402
 from pytest_pveha.history.folder import read_folder, stamp  # noqa: E402
 from pytest_pveha.history.store import Store  # noqa: E402
+from pytest_pveha.terms.site_size import MOST_GUESTS, MOST_NODES  # noqa: E402
 
 PARTS = (
     "demo",
@@ -51,6 +52,7 @@ PARTS = (
     "ceph",
     "requests",
     "reading",
+    "largest",
 )
 EARLIER = 1000
 SITES = 50
@@ -295,14 +297,14 @@ def requests() -> bool:
     return all(counted[kind] <= 2 * before for kind, before in RELEASED.items())
 
 
-def reading(nodes: int, guests: int, goal: float | None) -> bool:
+def reading(nodes: int, guests: int, goal: float | None, *only: str) -> bool:
     """Requests and time of the commands that read a whole site, if each request takes 40 ms.
 
     The time is the simulated time from the first request to the last answer, plus all CPU time of our own process. On a
     real site the two overlap in part. Logins, BMCs and the nodes' own work for a command take no time here.
     """
     good, most = True, large_sites.allowed(nodes, guests)
-    for command in ("check", "readiness"):
+    for command in only or ("check", "readiness"):
         with whole_run.place() as here:
             cost = large_sites.cost(command, large_sites.inventory(here, nodes, guests), here, latency=0.04, cold=True)
         took = cost.waited + cost.cpu
@@ -401,6 +403,7 @@ def main() -> int:
         "ceph": ceph,
         "requests": requests,
         "reading": lambda: all([reading(3, 30, 15), reading(16, 1000, 60)]),
+        "largest": lambda: reading(MOST_NODES, MOST_GUESTS, None, "check"),
     }
     results = {name: parts[name]() for name in given.only}
     missed = [name for name, good in results.items() if not good]

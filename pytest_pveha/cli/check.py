@@ -126,8 +126,11 @@ def warnings(site: InventoryFile) -> Iterator[str]:
     """Yield valid settings that limit what a run proves, or that apply to no test."""
     from pytest_pveha.cli.named_tests import unknown_tests
     from pytest_pveha.inventory.power import controls
+    from pytest_pveha.terms.site_size import too_large
 
     yield from unknown_tests(site)
+    if size := too_large(len(site.model.nodes), len(site.model.guests)):
+        yield f"the inventory has {size}; runs may be slow, and may end with “can't tell”"
     if bare := [name for name, has in controls(site.model).items() if not any(has)]:
         yield (
             f"{', '.join(bare)}: no power control, so tests lose a node by isolation and cut no power; "

@@ -28,7 +28,9 @@ def update(path: Path, options: argparse.Namespace) -> int:
     inventory = load(path)
     written, found = by_id(data_of(path)), recorded(path)
     forwards = options.forwards or (Path(found["forwards"]) if found and "forwards" in found else None)
-    now = describe(access(inventory, forwards, options.fingerprint), lambda draft: None, lambda what: None)
+    now = describe(
+        access(inventory, forwards, options.fingerprint), lambda draft: None, lambda what: None, any_size=True
+    )
     if found is None:
         say(f"{record_of(path)} is missing, so the site is compared with the inventory itself")
         before, copy = _common(written, now.draft.data), now.simulator

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -10,11 +11,12 @@ from typing import Any
 from pytest_pveha.clock import Clock
 from pytest_pveha.describe.draft import Draft
 from pytest_pveha.describe.forwards import Forwards, Place
-from pytest_pveha.errors import SiteError
+from pytest_pveha.errors import SiteError, UsageError
 from pytest_pveha.handles.cluster import Cluster
 from pytest_pveha.handles.json_reply import some_rows
 from pytest_pveha.inventory.secrets import SecretRef
 from pytest_pveha.inventory.values import joined
+from pytest_pveha.terms.site_size import too_large
 from pytest_pveha.wire.first_contact import host_key, is_known
 from pytest_pveha.wire.pve_api import Endpoint, PveApi
 from pytest_pveha.wire.tls import Trust
@@ -54,6 +56,16 @@ class Access:
         secret = SecretRef.parse(self.token_secret)
         endpoints = [Endpoint(joined(*place), *place) for place in self.endpoints]
         return PveApi(endpoints, self.token_id, lambda: secret.resolve(self.base), trust, clock)
+
+
+def refuse_large(cluster: Cluster, clock: Clock) -> None:
+    """Raise UsageError if the cluster is larger than supported. That takes two requests."""
+    members = cluster.membership(clock.deadline(SITE_TIMEOUT))
+    guests = 0
+    with suppress(SiteError):  # the description says what can't be read
+        guests = sum(not row.template for row in cluster.guests(clock.deadline(SITE_TIMEOUT)).values())
+    if size := too_large(len(members.online), guests):
+        raise UsageError(f"cluster {members.cluster} has {size}; try it on a smaller cluster of the same design")
 
 
 def first_look(access: Access, api: PveApi, clock: Clock) -> Draft:

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from pytest_pveha.clock import LiveClock
-from pytest_pveha.describe.access import SITE_TIMEOUT, Access, first_look
+from pytest_pveha.describe.access import SITE_TIMEOUT, Access, first_look, refuse_large
 from pytest_pveha.describe.draft import Draft, as_inventory
 from pytest_pveha.describe.guest_blocks import GOLD, guests
 from pytest_pveha.describe.network_blocks import bmcs, networks, quorum_device
@@ -16,6 +16,7 @@ from pytest_pveha.describe.simulated_copy import simulated_copy
 from pytest_pveha.describe.source import Source
 from pytest_pveha.describe.storage_blocks import backup, ceph, replication, storages
 from pytest_pveha.errors import PvehaError
+from pytest_pveha.handles.cluster import Cluster
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
@@ -44,16 +45,21 @@ class Description:
     """The block ``simulator`` of a copy."""
 
 
-def describe(access: Access, trusted: Callable[[Draft], None], say: Callable[[str], None]) -> Description:
+def describe(
+    access: Access, trusted: Callable[[Draft], None], say: Callable[[str], None], *, any_size: bool = False
+) -> Description:
     """Read the whole site.
 
     Args:
         trusted: called with the nodes' host keys in the draft, before the first SSH login. It may raise to stop.
         say: called with the name of each block before it is read.
+        any_size: also a site that is larger than supported, because it has an inventory already.
     """
     clock = LiveClock()
     api = access.api(clock)
     try:
+        if not any_size:
+            refuse_large(Cluster(api), clock)
         draft = first_look(access, api, clock)
         trusted(draft)
         draft.put("objectives", "tiers", GOLD, value={"rto": "6 min"}, guess="what you promise")

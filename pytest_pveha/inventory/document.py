@@ -30,6 +30,7 @@ from pytest_pveha.inventory.corrections import (
     slips,
     split,
 )
+from pytest_pveha.terms.site_size import SUPPORTED
 
 MAX_BYTES = 512 * 1024
 """Largest accepted inventory. One of 32 nodes and 1,000 guests, fully described, has 310 KiB and takes 1.3 s."""
@@ -196,7 +197,9 @@ def _bytes(path: Path) -> bytes:
     finally:
         os.close(descriptor)
     if len(raw) > MAX_BYTES:
-        raise InventoryError(f"{name}: is larger than {MAX_BYTES // 1024} KiB; expected an inventory, one site a file")
+        raise InventoryError(
+            f"{name}: is larger than {MAX_BYTES // 1024} KiB; expected an inventory, one site a file ({SUPPORTED})"
+        )
     return raw
 
 

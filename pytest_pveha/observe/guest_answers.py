@@ -34,10 +34,13 @@ class GuestAnswers:
     def __init__(self) -> None:
         self._connects: Probes | None = None
         self._slow: SlowAnswers | None = None
+        self.by_port_alone: set[str] = set()
+        """Guests whose agent this test doesn't ask, and that have no other slow probe."""
 
     def begin(self, connects: Probes, slow: SlowAnswers) -> None:
         """Answer with this test's probes from now on."""
         self._connects, self._slow = connects, slow
+        self.by_port_alone = set()
 
     def end(self) -> None:
         """Forget the test's probes."""
@@ -63,5 +66,6 @@ class GuestAnswers:
         return self._slow.trouble(guest.sid) if self._slow is not None else ""
 
     def _of(self, guest: Guest) -> list[Probes]:
-        wanted = (self._connects if guest.probes else None, self._slow if guest.asked_slowly else None)
+        slowly = guest.asked_slowly and guest.sid not in self.by_port_alone
+        wanted = (self._connects if guest.probes else None, self._slow if slowly else None)
         return [probes for probes in wanted if probes is not None]

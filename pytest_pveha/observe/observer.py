@@ -234,13 +234,19 @@ class Observer:
         self.note_processes(node, processes)
         return processes
 
-    def note_processes(self, node: Node, processes: Processes) -> None:
-        """Note the node's boot id, and for each guest of the inventory whether its process runs there."""
+    def note_processes(self, node: Node, processes: Processes, *, briefly: bool = False) -> None:
+        """Note the node's boot id, and for each guest of the inventory whether its process runs there.
+
+        Args:
+            briefly: write no line for a guest that is absent at the first look: that is one for each guest and node.
+        """
         asked, answered = processes.asked_at, processes.answered_at
         self.note(f"boot_id/{node.name}", processes.boot_id, asked, answered, "ssh")
         for sid in self.site.guests.sids:
             what = seen_name("process", sid, node.name)
             state = "running" if sid in processes.ages else "absent"
+            if briefly and state == "absent" and what not in self._last:
+                self._last[what], self._began[what] = (state, asked.mono), asked.mono
             new = self.note(what, state, asked, answered, "ssh")
             if state == "absent":
                 continue

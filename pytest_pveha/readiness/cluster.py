@@ -315,7 +315,7 @@ def _processes(observer: Observer) -> Answer:
         return view.unseen()
     where: dict[str, list[str]] = {}
     for name, processes in observer.site.nodes.each(lambda node: node.processes()).items():
-        observer.note_processes(observer.site.nodes[name], processes)
+        observer.note_processes(observer.site.nodes[name], processes, briefly=True)
         for sid in processes.ages:
             where.setdefault(sid, []).append(name)
     twice = [_processes.code(guest=sid, nodes=nodes) for sid, nodes in sorted(where.items()) if len(nodes) > 1]

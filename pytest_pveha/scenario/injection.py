@@ -146,6 +146,7 @@ class Injection:
         changes = ring.settles if fault.reach.costs_membership else 0.0
         news = fault.causes().made_on(victims, majority=majority, changes=changes, ids=self._node_ids())
         self._watch.for_every_rule()
+        self._watch.focus(victims, fault.reach)
         may_reset = fault.may_reset or bool(fault.reach.nodes) or fault.reach.site_wide
         with self._watch.closely(victims) as longer, self.explained.by_fault(news, may_reset=may_reset):
             try:

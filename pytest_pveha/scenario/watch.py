@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from pathlib import PurePosixPath
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError, UsageError
+from pytest_pveha.faults.fault import Reach
 from pytest_pveha.handles.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.judge.measured import Measured
@@ -24,8 +25,9 @@ from pytest_pveha.observe.watchers.canary_writes import CanaryWrites
 from pytest_pveha.observe.watchers.ceph_witness import CephWitness
 from pytest_pveha.observe.watchers.cluster_tasks import ClusterTasks
 from pytest_pveha.observe.watchers.guest_processes import guest_processes
+from pytest_pveha.observe.watchers.probe_rates import many_agents, rates
 from pytest_pveha.observe.watchers.registry import Watchers, named
-from pytest_pveha.observe.watchers.sampler import PortTarget
+from pytest_pveha.observe.watchers.sampler import MOST_OPEN, PortTarget
 from pytest_pveha.observe.watchers.sampler_process import sampler
 from pytest_pveha.observe.watchers.slow_probes import SlowProbes, slow_probes
 from pytest_pveha.observe.watchers.vm_counters import vm_counters
@@ -84,6 +86,12 @@ class Watch:
         self._writing_since: int | None = None
         """When the last canary that the test watches began to write (mono ns)."""
         self._depth = 0
+        self._affected: frozenset[str] = frozenset()
+        """The guests that the present faults, or the last ones, reach."""
+        self._rates: dict[str, int] = {}
+        self._many_agents = many_agents(site.guests)
+        self._with_agent: set[str] = set()
+        """The guests that a fault of this test has reached. Their agents are asked even if there are many."""
         self.ledger = CanaryWrites(observer, run)
         """What the canaries write."""
         observer.guest_answers.begin(self._sampler, self._slow_probes)
@@ -102,11 +110,50 @@ class Watch:
             else:
                 nodes = [subject] if isinstance(subject, Node) else list(subject)
                 probes += [probe for node in nodes for probe in _node_probes(node)]
-        self._sampler.watch([*(probe for guest in guests for probe in _guest_probes(guest)), *probes])
+        probes[:0] = [probe for guest in guests for probe in _guest_probes(guest)]
         self._timed.update(guest.sid for guest in guests)
+        self._ration()
+        self._sampler.watch(probes)
         if self.ledger.start(guests):
             self._writing_since = self._observer.site.clock.now().mono
-        self._slow_probes.watch(probe for guest in guests for probe in slow_probes(self._observer, guest))
+        self._ask_slowly(guests)
+
+    def focus(self, victims: Collection[str], reach: Reach) -> None:
+        """Prefer the guests that this fault reaches, if there are too many to probe all closely."""
+        observer, loss = self._observer, reach.guests
+        reached = {*victims, *reach.nodes, *loss.emptied, *loss.down, *loss.hung}
+
+        def node_of(sid: str) -> str:
+            return Placement.of(observer.last(f"service/{sid}") or self._before.guests.get(sid, "")).node
+
+        guests = [guest for guest in observer.site.guests if guest.sid in reached or node_of(guest.sid) in reached]
+        sids = frozenset(guest.sid for guest in guests)
+        self._affected = sids | self._affected if self._broken else sids
+        self._with_agent |= sids
+        self._ration()
+        self._ask_slowly(guests)
+
+    def _ration(self) -> None:
+        """Cap the rate of probes; see ``probe_rates``. The ports of guests that aren't watched count once a second."""
+        site = self._observer.site
+        ports = {guest.sid: len(guest.probes) for guest in site.guests if guest.sid in self._timed and guest.probes}
+        self._rates = rates(ports, self._affected, site.probes_per_second)
+        if not self._rates and sum(len(guest.probes) for guest in site.guests) > MOST_OPEN:
+            self._rates = dict.fromkeys(site.guests.sids, site.probes_per_second)  # too many to ask at one moment
+        if self._rates:
+            self._sampler.ration(self._rates)
+
+    def _ask_slowly(self, guests: Iterable[Guest]) -> None:
+        """Start these guests' slow probes. Of many agents, only those are asked that a measure may depend on.
+
+        The judge times a guest by its ports if it has any, and sees the end of any guest in its node's process table.
+        """
+        alone = self._observer.guest_answers.by_port_alone
+        for guest in guests:
+            spared = self._many_agents and guest.probes and guest.sid not in self._with_agent
+            probes = slow_probes(self._observer, replace(guest, agent=False) if spared else guest)
+            self._slow_probes.watch(probes)
+            (alone.add if spared and not probes else alone.discard)(guest.sid)
 
     def add_witness(self, witness: Witness | CephWitness | MonWitness) -> None:
         """Ask the witness at every look until the test is over, and now."""
@@ -143,8 +190,9 @@ class Watch:
             settle=objectives.settle,
             audits=[audit.name for audit in CLUSTER if site.cluster.proxmox or not audit.of_proxmox],
         ).write_to(self._observer.write)
+        self._ration()
         self._probe_slowly(*site.guests)
-        self._slow_probes.watch(probe for guest in site.guests for probe in slow_probes(self._observer, guest))
+        self._ask_slowly(site.guests)
         self.ledger.start(guest for guest in canaries if guest.sid in self._watchers.running)
         self._for_rules = True
         for name in WATCHERS:
@@ -260,7 +308,7 @@ class Watch:
     def take_baseline(self) -> None:
         """Wait until there are enough answers and writes to compare those after a fault with. Call it in ``fast``."""
         site = self._observer.site
-        first = max(BEFORE_FAULT, (ENOUGH + SPARE) / site.probes_per_second)
+        first = max(BEFORE_FAULT, (ENOUGH + SPARE) / min(self._rates.values(), default=site.probes_per_second))
         site.clock.sleep(AGAIN if self._has_baseline else first)
         self._has_baseline = True
         if self._writing_since is not None:

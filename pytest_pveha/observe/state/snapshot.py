@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
@@ -64,7 +64,7 @@ class Snapshot:
     """When that was read (epoch s of our clock)."""
 
     def to_json(self) -> dict[str, Any]:
-        return asdict(self)
+        return {name: getattr(self, name) for name in self.__dataclass_fields__}  # asdict would copy every setting
 
     @classmethod
     def from_json(cls, data: dict[str, Any]) -> Snapshot:

@@ -8,11 +8,12 @@ questions. The journal has the actual moments of questions and answers, not the 
 from __future__ import annotations
 
 import errno
+import resource
 import socket
 import struct
 import threading
 from collections import Counter, defaultdict, deque
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 
 from pytest_pveha.clock import SECOND, Clock, Task
@@ -34,6 +35,9 @@ retransmission, RFC 6298), and its moment would be unknown."""
 MOST_OPEN = 500
 """Most questions without an answer at one time: half of the files that a process may have open by default. With more
 probes each question waits for a shorter time, but at least until the next one is sent."""
+FILES = 8192
+"""Open files that a sampler asks for if it has rates for its subjects: then it may have thousands of probes."""
+TICKS = SECOND // FAST
 OVERDUE = FAST // 2
 """An answer is overdue if it takes twice as long as the slowest one before, and this much more (ns)."""
 
@@ -72,9 +76,19 @@ def asked_once(clock: Clock, probes: list[PortTarget], seconds: float) -> dict[s
     for host, port in {(probe.host, probe.port) for probe in probes}:
         learn(host, port)
     sampler = Sampler(clock, lambda kind, data: None)
-    now = clock.now().mono
-    sampler._ask(probes, now, now + round(seconds * SECOND))
+    for first in range(0, len(probes), MOST_OPEN):
+        now = clock.now().mono
+        sampler._ask(probes[first : first + MOST_OPEN], now, now + round(seconds * SECOND))
     return {name: (streak.answer, streak.saw) for name, streak in sampler._streaks.items()}
+
+
+def _more_files() -> int:
+    """Raise this process's limit of open files to ``FILES``, as far as it may; return how many of these it has."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    files = FILES if hard == resource.RLIM_INFINITY else min(FILES, hard)
+    if soft != resource.RLIM_INFINITY and soft < files:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (files, hard))
+    return files
 
 
 class Sampler:
@@ -94,6 +108,10 @@ class Sampler:
         self._write = write
         self._changed = changed
         self._probes: list[PortTarget] = []
+        self._names: defaultdict[str, list[str]] = defaultdict(list)
+        """Subject → the names of its probes."""
+        self._rates: Mapping[str, int] = {}
+        self._most_open = MOST_OPEN
         self._streaks: dict[str, Streak] = {}
         self._questions: dict[str, deque[_Question]] = {}
         """Each probe's questions in their order, until they and all before them are answered."""
@@ -125,6 +143,7 @@ class Sampler:
                     patience_ms=PROBE_TIMEOUT // 1_000_000,
                 ).write_to(self._write)
                 self._probes.append(probe)
+                self._names[probe.subject].append(probe.name)
         if self._task is None:
             self._task = self._clock.spawn("sampler", self._loop)
 
@@ -142,6 +161,14 @@ class Sampler:
         if faster and self._task is not None:
             self._task.wake()
 
+    def ration(self, rates: Mapping[str, int]) -> None:
+        """At the fast pace, ask each subject's probes so many times a second; those of other subjects once.
+
+        From now on the questions of a second are spread evenly over it, at the slow pace too.
+        """
+        with self._lock:
+            self._rates, self._most_open = rates, _more_files() // 2
+
     def mark(self) -> None:
         """Write how long the answers took since the last call. What follows is measured by itself."""
         with self._lock:
@@ -155,17 +182,18 @@ class Sampler:
     def good_since(self, subject: str) -> int | None:
         """Since which question (mono ns) all probes of the subject answered well; None while one does not."""
         with self._lock:
-            streaks = [self._streaks.get(probe.name) for probe in self._probes if probe.subject == subject]
+            names = self._names.get(subject, ())
+            streaks = [self._streaks.get(name) for name in names]
             if not streaks or any(streak is None or streak.answer != "good" for streak in streaks):
                 return None
-            if any(probe.name in self._doubted for probe in self._probes if probe.subject == subject):
+            if not self._doubted.isdisjoint(names):
                 return None
             return max(streak.first for streak in streaks if streak is not None)
 
     def silent(self, subject: str) -> bool:
         """Whether a probe of the subject did not answer last. A probe that could not be asked says nothing."""
         with self._lock:
-            streaks = [self._streaks.get(probe.name) for probe in self._probes if probe.subject == subject]
+            streaks = [self._streaks.get(name) for name in self._names.get(subject, ())]
             return any(streak is not None and streak.answer == "bad" for streak in streaks)
 
     def stop(self) -> None:
@@ -181,11 +209,8 @@ class Sampler:
         due = self._clock.now().mono
         tick = 0
         while not self._stopping:
-            period = self._period
             with self._lock:
-                probes = [
-                    probe for probe in self._probes if period == SLOW or not probe.slow or tick % (SLOW // period) == 0
-                ]
+                period, probes = self._turn(tick)
             self._send(probes, due)
             end = due + period * 9 // 10  # the rest is for writing it down
             for listened, until in enumerate((*range(due + self._fast, end, self._fast), end)):
@@ -203,6 +228,22 @@ class Sampler:
             self._mark()
             for probe in self._probes:
                 self._flush(probe)
+
+    def _turn(self, tick: int) -> tuple[int, list[PortTarget]]:
+        """Return the nanoseconds until the next tick, and the probes to ask at this one.
+
+        With rates, each probe has its own tenth of the second, in which it is asked at every rate. So no change of
+        rate or pace makes a gap of more than a second.
+        """
+        if self._rates:
+            rates = enumerate(map(self._rate, self._probes))
+            return FAST, [self._probes[at] for at, rate in rates if (tick + at) * rate % TICKS < rate]
+        period = self._period
+        everyone = period == SLOW or tick % (SLOW // period) == 0
+        return period, [probe for probe in self._probes if everyone or not probe.slow]
+
+    def _rate(self, probe: PortTarget) -> int:
+        return 1 if probe.slow or self._period == SLOW else self._rates.get(probe.subject, 1)
 
     def _next_turn(self, last: int, period: int) -> int:
         """Sleep until the next questions are due, and return that moment. The last ones were asked at that pace."""
@@ -224,6 +265,9 @@ class Sampler:
     @property
     def _patience(self) -> int:
         """Nanoseconds for an answer with this many probes, at this pace."""
+        if self._rates:
+            room = self._most_open * SECOND // max(sum(map(self._rate, self._probes)), 1)
+            return min(PROBE_TIMEOUT, max(room, FAST))
         room = MOST_OPEN * self._period // max(len(self._probes), 1)
         return min(PROBE_TIMEOUT, max(room, self._period))
 

@@ -13,6 +13,7 @@ import queue
 import subprocess
 import sys
 import threading
+from collections.abc import Mapping
 from dataclasses import asdict
 from typing import Any, Protocol
 
@@ -37,6 +38,7 @@ class Sampling(Protocol):
     def watch(self, probes: list[PortTarget]) -> None: ...
     def fast(self) -> None: ...
     def slow(self) -> None: ...
+    def ration(self, rates: Mapping[str, int]) -> None: ...
     def mark(self) -> None: ...
     def good_since(self, subject: str) -> int | None: ...
     def silent(self, subject: str) -> bool: ...
@@ -57,7 +59,8 @@ class SamplerProcess:
         self._fast = fast
         self._process: subprocess.Popen[str] | None = None
         self._reader: threading.Thread | None = None
-        self._subjects: dict[str, str] = {}
+        self._names: dict[str, set[str]] = {}
+        """Subject → the names of its probes."""
         self._answers: dict[str, tuple[str, int]] = {}
         self._lock = threading.Lock()
         self._sending = threading.Lock()
@@ -75,7 +78,8 @@ class SamplerProcess:
         if self._process is None:
             self._start()
         with self._lock:
-            self._subjects |= {probe.name: probe.subject for probe in probes}
+            for probe in probes:
+                self._names.setdefault(probe.subject, set()).add(probe.name)
         self._send(watch=[asdict(probe) for probe in probes])
 
     def fast(self) -> None:
@@ -85,6 +89,12 @@ class SamplerProcess:
     def slow(self) -> None:
         """Ask every probe once a second."""
         self._send(pace=SLOW)
+
+    def ration(self, rates: Mapping[str, int]) -> None:
+        """At the fast pace, ask each subject's probes so many times a second; those of other subjects once."""
+        if self._process is None:
+            self._start()
+        self._send(rates=rates)
 
     def mark(self) -> None:
         """Have the child write how long the answers took since the last call."""
@@ -104,7 +114,7 @@ class SamplerProcess:
     def _last(self, subject: str) -> list[tuple[str, int] | None]:
         """Return the last answer of each probe of the subject, and since when; none if the child has ended."""
         with self._lock:
-            return [self._answers.get(name) for name, of in self._subjects.items() if of == subject and self.alive]
+            return [self._answers.get(name) for name in self._names.get(subject, ()) if self.alive]
 
     def stop(self) -> None:
         """Ask no more, and write the last answers."""
@@ -181,6 +191,8 @@ def main() -> int:
             command = json.loads(line)
             if "watch" in command:
                 asking.watch([PortTarget(**probe) for probe in command["watch"]])
+            elif "rates" in command:
+                asking.ration(command["rates"])
             elif "mark" in command:
                 asking.mark()
             else:

@@ -51,6 +51,8 @@ class SlowProbes:
     def __init__(self, observer: Observer) -> None:
         self._observer = observer
         self._asked: dict[str, tuple[SlowProbe, Streaks, Task]] = {}
+        self._names: dict[str, list[str]] = {}
+        """Guest → the names of its probes."""
         self._good: dict[str, int | None] = {}
         self._silent: set[str] = set()
         self._saw: dict[str, str] = {}
@@ -76,20 +78,21 @@ class SlowProbes:
                 lambda probe=probe, streaks=streaks: self._loop(probe, streaks),  # type: ignore[misc]
             )
             self._asked[probe.name] = probe, streaks, task
+            self._names.setdefault(probe.subject, []).append(probe.name)
 
     def good_since(self, sid: str) -> int | None:
         """Since which question (mono ns) all probes of the guest answered well; None while one does not."""
-        since = [self._good[name] for name, (probe, _, _) in self._asked.items() if probe.subject == sid]
+        since = [self._good[name] for name in self._names.get(sid, ())]
         good = [moment for moment in since if moment is not None]
         return max(good) if good and len(good) == len(since) else None
 
     def silent(self, sid: str) -> bool:
         """Whether a probe of the guest did not answer last. A probe that could not be asked says nothing."""
-        return any(probe.subject == sid and name in self._silent for name, (probe, _, _) in self._asked.items())
+        return not self._silent.isdisjoint(self._names.get(sid, ()))
 
     def trouble(self, sid: str) -> str:
         """What was seen instead of the guest's answer; empty if it was only silence."""
-        mine = [name for name, (probe, _, _) in self._asked.items() if probe.subject == sid]
+        mine = self._names.get(sid, ())
         return ", ".join(saw for name in mine if self._good[name] is None and (saw := self._saw.get(name)))
 
     def stop(self) -> None:
@@ -100,6 +103,7 @@ class SlowProbes:
             task.join()
             streaks.stop()
         self._asked.clear()
+        self._names.clear()
 
     def _loop(self, probe: SlowProbe, streaks: Streaks) -> None:
         clock = self._observer.site.clock

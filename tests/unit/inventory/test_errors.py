@@ -346,7 +346,10 @@ def test_huge_file(tmp_path: Path) -> None:
     (tmp_path / "site.yml").write_bytes(b"#" * (document.MAX_BYTES + 1))
     with pytest.raises(InventoryError) as caught:
         load(tmp_path / "site.yml")
-    assert str(caught.value) == (f"{tmp_path}/site.yml: is larger than 512 KiB; expected an inventory, one site a file")
+    assert str(caught.value) == (
+        f"{tmp_path}/site.yml: is larger than 512 KiB; expected an inventory, one site a file "
+        "(pveha supports up to 32 nodes and 1,500 guests)"
+    )
 
 
 def test_control_characters_do_not_reach_the_terminal(tmp_path: Path) -> None:

@@ -1,0 +1,43 @@
+"""How often each guest's ports are probed during a fault, if probing all of them fast would load the site.
+
+No port is probed less than once a second: the judge counts a gap of two seconds as not watched. Error bounds come from
+the moments of the actual probes, so a slower rate widens them and hides no outage of a second or more.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from typing import Final
+
+from pytest_pveha.handles.guest import Guests
+
+BUDGET: Final = 1000
+"""Connections a second up to which every port is probed fast. A larger site gets at most so many in addition to one for
+each port."""
+
+MANY_AGENTS: Final = 100
+"""Guest agents up to which all are probed during a test. Each costs the API a request every four seconds."""
+
+
+def many_agents(guests: Guests) -> bool:
+    """Return whether these guests have too many agents to probe all."""
+    return sum(guest.agent for guest in guests) > MANY_AGENTS
+
+
+def rates(ports: Mapping[str, int], affected: Collection[str], fast: int) -> dict[str, int]:
+    """Return each guest's probes a second; nothing if all can be probed ``fast``.
+
+    The affected guests get the budget first, and the others share the rest.
+
+    Args:
+        ports: how many ports of each guest are probed.
+    """
+    if fast * sum(ports.values()) <= BUDGET:
+        return {}
+    left, found = BUDGET, dict[str, int]()
+    for group in (ports.keys() & affected, ports.keys() - affected):
+        count = sum(ports[sid] for sid in group)
+        more = min(fast - 1, left // count) if count else 0
+        left -= more * count
+        found |= dict.fromkeys(group, 1 + more)
+    return {sid: found[sid] for sid in ports}
