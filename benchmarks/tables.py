@@ -110,6 +110,12 @@ def drawn(rows: Sequence[Row]) -> Iterable[Line]:
         yield f"{row['number']:03}", row["test"], ", ".join(row["defects"]), row["blow"], said, wrong, row["played"]
 
 
+def assessed(rows: Sequence[Row]) -> Iterable[Line]:
+    """One line for each defect that shows without a fault."""
+    for row in rows:
+        yield row["defect"], "" if row["ssh"] else "MISSED", "found" if row["token"] else "", row["played"]
+
+
 TABLES = (
     Table(
         "variants",
@@ -129,6 +135,16 @@ TABLES = (
         ("defect", "not accepted", "tests that accepted", "date"),
         1,
         defective,
+    ),
+    Table(
+        "assess",
+        "Defects that pveha assess names",
+        "`pveha assess` on a site with one defect that shows without a fault.",
+        "defects",
+        ("defect", "missed over SSH", "with a token alone", "date"),
+        1,
+        assessed,
+        wrong=1,
     ),
     Table(
         "crashes",

@@ -18,6 +18,7 @@ from pytest_pveha import __version__
 from pytest_pveha.cli import (
     answer,
     approve,
+    assess,
     check,
     compare,
     demo,
@@ -53,7 +54,7 @@ NOBODY_READS = 141
 """The shell's status for a process that SIGPIPE ended."""
 
 _GROUPS = {
-    "every day": (init, check, plan, run, verify),
+    "every day": (assess, init, check, plan, run, verify),
     "learn": (demo, list_all, explain),
     "around a run": (approve, stop, answer, heal, lease),
     "evidence": (report, compare, judge, timestamp),

@@ -92,7 +92,7 @@ class _Site:
 
         options = self.options
         forwards = Forwards.read(options.forwards) if options.forwards else Forwards()
-        host, port = _endpoint(options.site)
+        host, port = api_endpoint(options.site)
         place = forwards.to(host, port)
         if place is None:
             raise UsageError(f"{options.forwards}: doesn't say how to reach {host}:{port}")
@@ -214,7 +214,7 @@ class _Site:
 
     def _secret(self, name: str) -> Path:
         """Return the file for a typed secret. One that exists was typed before."""
-        return self.base / f"{_endpoint(self.options.site)[0]}.{name}"
+        return self.base / f"{api_endpoint(self.options.site)[0]}.{name}"
 
     def _kept(self, name: str, secret: str) -> str:
         """Write a typed secret to a file that only we may read, and return its reference."""
@@ -313,7 +313,7 @@ def _head(draft: Draft, day: str) -> list[str]:
     ]
 
 
-def _endpoint(url: str) -> tuple[str, int]:
+def api_endpoint(url: str) -> tuple[str, int]:
     """Return host and port of the API's address."""
     from pytest_pveha.inventory.values import host_port
 

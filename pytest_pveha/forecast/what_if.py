@@ -16,7 +16,6 @@ from pytest_pveha.forecast.words import about, listed, sentences
 from pytest_pveha.handles import corosync
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storages import Defined
-from pytest_pveha.passes import one_pass
 from pytest_pveha.terms.durations import length
 
 Kind = Literal["node", "link", "storage", "ceph-host", "quorum-device"]
@@ -71,6 +70,8 @@ class WhatIf:
 def what_if(site: Site, measured: Measured = _UNMEASURED, rto: Mapping[str, float] | None = None) -> WhatIf:
     """Read the cluster, and forecast each single failure. A token with the role PVEAuditor suffices.
 
+    In the pass of the readiness checks it asks little that they haven't read.
+
     Args:
         measured: the site's own boot and start times.
         rto: guest → its RTO in seconds.
@@ -78,11 +79,7 @@ def what_if(site: Site, measured: Measured = _UNMEASURED, rto: Mapping[str, floa
     Raises:
         SiteError: the members, HA's state or the list of guests can't be read.
     """
-    with one_pass(site.clock):
-        return _what_if(ClusterState(site), measured, rto or {})
-
-
-def _what_if(state: ClusterState, measured: Measured, rto: Mapping[str, float]) -> WhatIf:
+    state, rto = ClusterState(site), rto or {}
     state.read_hardware(state.running)
     ceph, links = host_losses(state), state.site.cluster.links()
     layout = topology(state, links, ceph)

@@ -45,6 +45,11 @@ def connect(inventory: InventoryFile, clock: Clock) -> Site:
         _node(inventory, name, block, clock, next((e for e in endpoints if e.name == name), None), refusals)
         for name, block in inventory.model.nodes.items()
     )
+    return site_over(inventory, api, nodes, clock)
+
+
+def site_over(inventory: InventoryFile, api: PveApi, nodes: Nodes, clock: Clock) -> Site:
+    """Return the site's handles, which use this API and these nodes."""
     return Site(
         name=inventory.name,
         simulated=inventory.simulated,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import json
 import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -123,6 +124,20 @@ def load(path: Path, raw: bytes | None = None) -> InventoryFile:
     extensions.load()
     document = read(path) if raw is None else parse(path, raw)
     return InventoryFile(path.absolute(), document.sha256, checked(document, document.data), document)
+
+
+def described(data: Mapping[str, Any]) -> InventoryFile:
+    """Return the site of data that was read from a cluster, and that doesn't say how to reach it.
+
+    Raises:
+        InventoryError: a value isn't one that an inventory may have.
+    """
+    path = Path("(what the cluster reports)")
+    document = parse(path, json.dumps(data).encode())
+    try:
+        return InventoryFile(path.absolute(), document.sha256, Inventory.model_validate(document.data), document)
+    except ValidationError as error:
+        raise document.refuse(list(findings(error, Inventory, document.data, document))) from None
 
 
 def checked(document: Document, data: Mapping[str, Any]) -> Inventory:

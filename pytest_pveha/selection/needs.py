@@ -154,7 +154,7 @@ def _missing(item: pytest.Item, needs: dict[str, Any], inventory: InventoryFile)
         return "the inventory has no replication with manual_failover"
     if needs.get("even") and len(inventory.model.nodes) % 2:
         return f"it needs an even number of nodes, the inventory has {len(inventory.model.nodes)}"
-    if (rooms := needs.get("rooms")) is not None and (count := _rooms(inventory)) != rooms:
+    if (rooms := needs.get("rooms")) is not None and (count := room_count(inventory)) != rooms:
         have = f"the inventory has them in {count}" if count else "in the inventory each has its own, or none"
         return f"it needs nodes in {rooms} rooms, {have}"
     if needs.get("tiebreaker_node") and not _tiebreaker_node(inventory):
@@ -223,7 +223,7 @@ def _short(inventory: InventoryFile, losses: int) -> str:
     return f"of {votes} votes the loss of {lost} leaves {left}, and quorum takes {quorum}"
 
 
-def _rooms(inventory: InventoryFile) -> int:
+def room_count(inventory: InventoryFile) -> int:
     """Return the number of rooms with nodes, without the room of a tiebreaker node.
 
     Returns 0 if each node has a room of its own, or if a node names no room.

@@ -49,6 +49,10 @@ ALLOWED: dict[str, set[str]] = {
     "selection": {"inventory", "faults", "history", "scenario"},
     "run": {*FIELD, *RESULTS, "forecast", "readiness", "faults", "healing", "sim_client", "scenario", "__init__"},
     "planning": {*FIELD, *RESULTS, "readiness", "faults", "healing", "scenario", "selection", "run"},
+    "assess": {
+        "inventory", "wire", "handles", "describe", "observe", "readiness", "forecast", "faults", "history", "report",
+        "selection", "run", "__init__",
+    },
     "event": {"faults", "scenario", "selection", "run"},
     "events": {"event", "handles", "observe", "faults", "scenario"},
     "hooks": {

@@ -43,7 +43,9 @@ def test_the_worst_role_counts_and_what_is_wrong_stands_apart(tmp_path: Path) ->
         {**scenario, "number": 2, "defects": ["never-fences"], "allowed": False},
     ]
     played(tmp_path, "random", *drawn)
+    played(tmp_path, "assess", {"defect": "clock-off", "ssh": False, "token": True, "of": 90, "played": "2026-01-02"})
     page = tables.page(tmp_path)
+    assert "| clock-off | MISSED | found | 2026-01-02 |\n" in page
     assert "2 of 38 sites.\n" in page
     assert "| 3-nodes | 1 | 0 |  | power_loss rejected | 2026-01-02 |\n" in page
     assert "| 5-nodes | 0 | 1 | power_loss not proven |  | 2026-01-02 |\n" in page

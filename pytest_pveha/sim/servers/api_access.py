@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pytest_pveha.sim.servers.api_registry import Call, route
+from pytest_pveha.sim.servers.api_registry import ROOT, Call, route
 
 _LISTED = ("/", "/access", "/access/groups", "/nodes", "/pool", "/sdn", "/storage", "/vms")
 """The paths that PVE lists without a request for one (pve-access-control, RPCEnvironment.pm)."""
@@ -16,6 +16,9 @@ def permissions(call: Call) -> dict[str, dict[str, int]]:
     """
     call.only("path", "userid")
     access = call.world.access
+    if call.user == ROOT:
+        paths = [call.params["path"]] if "path" in call.params else _LISTED
+        return {path: _told(dict.fromkeys(access.known, True)) for path in paths}
     if "path" in call.params:
         return {call.params["path"]: _told(access.permissions(call.params["path"]))}
     rights = {path: _told(access.permissions(path)) for path in dict.fromkeys((*_LISTED, *access.paths))}

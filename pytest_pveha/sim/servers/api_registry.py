@@ -18,6 +18,8 @@ from pytest_pveha.sim.world.model import Guest, Node, Refused
 from pytest_pveha.sim.world.world import World
 
 PARAMETERS = "Parameter verification failed."
+ROOT = "root@pam"
+"""The user of pvesh, who may do everything."""
 AUDIT, CONSOLE = ("Sys.Audit",), ("Sys.Console",)
 
 
@@ -82,7 +84,7 @@ class Call:
 
     def may(self, privilege: str, path: str = "/") -> bool:
         """Return whether the token has the privilege on the path, or one of several: ``A|B``."""
-        return self.world.access.may(path, *privilege.split("|"))
+        return self.user == ROOT or self.world.access.may(path, *privilege.split("|"))
 
     def must(self, privilege: str, path: str) -> None:
         """Refuse the request unless the token has the privilege on the path."""

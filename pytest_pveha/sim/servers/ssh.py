@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import re
+import shlex
 import socket
 import threading
 from collections.abc import Callable, Iterator, Mapping
@@ -33,6 +34,10 @@ USER = "root"
 SUDOER = "pveha"
 """A second user, who may run everything through sudo. Commands without sudo are not played for this user."""
 _SUDO = r"sudo(?: -\S+)* "
+_ONWARD = re.compile(rf"(?:{_SUDO})?ssh .*? root@(?P<host>\S+) (?P<line>sh|'sh .*')")
+"""A shell on another node."""
+_READS_LINES = re.compile(rf"(?:{_SUDO})?sh(?: -c 'perl .* \|\| exec sh')?")
+"""A shell that reads its commands. The nodes have no Perl."""
 _INPUT_SECONDS = 30.0
 """Real seconds within which a client's input ends, or counts as endless."""
 _KEX = ("curve25519-sha256", "curve25519-sha256@libssh.org", "ecdh-sha2-nistp256")
@@ -136,7 +141,16 @@ class SshServers:
             process.stderr.write("Permission denied\n")
             process.exit(1)
             return
-        if re.fullmatch(f"(?:{_SUDO})?sh", line):
+        if onward := _ONWARD.fullmatch(line):
+            reached = await self._result(Shell(self._gate, name, COMMANDS, sock), f"ssh root@{onward['host']} hostname")
+            if reached is None:
+                return
+            if reached.status:
+                process.stderr.write(reached.err)
+                process.exit(reached.status)
+                return
+            name, line = reached.out.strip(), " ".join(shlex.split(onward["line"]))
+        if _READS_LINES.fullmatch(line):
             await self._lines(name, sock, process)
             return
 

@@ -50,15 +50,17 @@ def _ping(call: Invocation) -> Result:
 
 @command("ssh")
 def _ssh(call: Invocation) -> Result:
-    """Run ssh to another node, which can only count the bytes it gets; wording of OpenSSH 10.0."""
+    """Run ssh to another node, which can only say its name or count the bytes it gets; wording of OpenSSH 10.0."""
     host, world = next((arg.partition("@")[2] for arg in call.args if "@" in arg), ""), call.facts.world
-    if call.args[-2:] != ["wc", "-c"]:
-        return Result(255, err="ssh: only wc -c is played\n")
+    if call.args[-2:] != ["wc", "-c"] and call.args[-1:] != ["hostname"]:
+        return Result(255, err="ssh: only hostname and wc -c are played\n")
     node = world.network.node_at(host)
     if node is None or not world.network.echoed(call.facts.node, host):
         return Result(255, err=f"ssh: connect to host {host} port 22: Connection timed out\n", wait=5.0)
     if not world.points.ask("host_key_known", True, call.facts.node, node):
         return Result(255, err="Host key verification failed.\n")
+    if call.args[-1] == "hostname":
+        return Result(out=f"{node.name}\n")
     sent = len(call.input)
     if sent > _SMALL and not world.points.ask("large_packets_arrive", True, call.facts.node, node):
         return Result(wait=_FOR_GOOD)

@@ -1,0 +1,1 @@
+"""``pveha assess``: a first look at a cluster that only reads, and needs no inventory."""

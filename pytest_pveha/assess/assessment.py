@@ -1,0 +1,173 @@
+"""Assess a cluster: its checks, its forecast and the next step, as one value."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from itertools import groupby
+from pathlib import Path
+from shlex import quote
+from typing import Any, Literal
+
+from pytest_pveha import __version__
+from pytest_pveha.assess.checking import Checked, Need, check_all
+from pytest_pveha.assess.subject import Subject, declared, self_described
+from pytest_pveha.assess.ways_in import WayIn
+from pytest_pveha.errors import SiteError
+from pytest_pveha.forecast.track_record import measured, track_record
+from pytest_pveha.forecast.what_if import WhatIf, what_if
+from pytest_pveha.history.history import history
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.inventory.values import joined
+from pytest_pveha.run.read_only import visited
+from pytest_pveha.terms.finding import Finding
+
+Tell = Callable[[str], None]
+Verdict = Literal["ok", "warning", "fail", "unknown"]
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """A command, and what it does."""
+
+    command: str
+    does: str
+
+
+@dataclass(frozen=True, slots=True)
+class Assessment:
+    """The result of ``pveha assess``."""
+
+    cluster: str
+    at: str
+    """UTC, as RFC 3339."""
+    simulated: bool
+    access: Literal["root", "token", "inventory"]
+    checked: Checked
+    forecast: WhatIf | None
+    """None if it couldn't be made; ``checked.untold`` says why."""
+    commands: Mapping[Need, str]
+    """The command that has each kind of access."""
+    steps: tuple[Step, ...]
+    track_record: str = ""
+    """How often earlier forecasts held; empty without an inventory."""
+
+    def problems(self, level: str) -> list[list[Finding]]:
+        """Return the findings of that level, worst first. Those with one code are one problem."""
+        guests = self.forecast.topology.guests if self.forecast else ()
+        names = {guest.sid: f"{guest.sid} ({guest.name})" for guest in guests if guest.name != guest.sid}
+        findings = [  # the forecast calls guests by their names
+            replace(one, headline=one.headline.replace(one.subject, names.get(one.subject, one.subject), 1))
+            for one in self.checked.findings
+            if one.level == level
+        ]
+        order = list(dict.fromkeys(finding.code for finding in findings))
+        findings.sort(key=lambda finding: order.index(finding.code))
+        return [list(alike) for _, alike in groupby(findings, lambda finding: finding.code)]
+
+    @property
+    def single_points(self) -> list[str]:
+        """The titles of the failures that alone stop the cluster, or a guest that HA should protect."""
+        return [row.title for row in self.forecast.rows if row.single_point] if self.forecast else []
+
+    @property
+    def missed_objectives(self) -> list[str]:
+        return self.forecast.missed_objectives if self.forecast else []
+
+    @property
+    def verdict(self) -> Verdict:
+        """A forecast is an inference, so it can only warn. A check that lacks its access changes nothing."""
+        if self.problems("fail"):
+            return "fail"
+        if self.checked.may_hide_failure or self.forecast is None:
+            return "unknown"
+        doubts = self.checked.findings or self.checked.untold or self.single_points or self.missed_objectives
+        return "warning" if doubts else "ok"
+
+    def to_json(self) -> dict[str, Any]:
+        checked = self.checked
+        return {
+            "format": 1,
+            "pveha": __version__,
+            "cluster": self.cluster,
+            "at": self.at,
+            "simulated": self.simulated,
+            "access": self.access,
+            "verdict": self.verdict,
+            "findings": [finding.to_json() for finding in checked.findings],
+            "passed": checked.passed,
+            "not_checked": [
+                {"needs": need, "command": self.commands[need], "checks": names}
+                for need, names in checked.needs.items()
+            ],
+            "cant_tell": [{"why": why, "checks": names} for why, names in checked.untold.items()],
+            "what_if": self.forecast and self.forecast.to_json(),
+            "track_record": self.track_record,
+            "next": [{"command": step.command, "does": step.does} for step in self.steps],
+        }
+
+
+def assess_cluster(way: WayIn, tell: Tell) -> Assessment:
+    """Assess a cluster that has no inventory. ``tell`` gets a line about what is being read."""
+    tell(f"reading the guests and storages of {way.cluster}")
+    with self_described(way) as subject:
+        checked = check_all(subject, tell)
+        forecast = _forecast(lambda: what_if(subject.site), checked, tell)
+        first = subject.site.nodes.names[0]
+        address = subject.site.cluster.addresses().get(first, first)
+    file = quote(f"{way.cluster}.yml")
+    steps = (
+        Step(
+            f"pveha init https://{joined(address, 8006)} --output {file}",
+            "writes an inventory; run it on a machine outside of the cluster",
+        ),
+        *_testing(file),
+    )
+    commands: dict[Need, str] = {"ssh": f"pveha assess root@{address}", "inventory": "pveha init"}
+    access: Literal["root", "token"] = "root" if way.has_shells else "token"
+    return Assessment(way.cluster, _now(subject), way.clock.simulated, access, checked, forecast, commands, steps)
+
+
+def assess_inventory(inventory: InventoryFile, reports: Path, tell: Tell) -> Assessment:
+    """Assess the site of an inventory, with its objectives and with what its runs in ``reports`` have measured."""
+    model = inventory.model
+    past = history(
+        reports,
+        inventory.name,
+        model.cluster.name,
+        simulated=inventory.simulated,
+        tell=lambda done, of: tell(f"reading earlier runs: {done} of {of}"),
+    )
+    rto = {guest.id: model.objectives.tier(guest.tier, "power_loss_of_one_node").rto for guest in model.guests}
+    tell(f"reading {model.cluster.name}")
+    with visited(inventory) as site, declared(inventory, site, past.ended) as subject:
+        checked = check_all(subject, tell)
+        forecast = _forecast(lambda: what_if(subject.site, measured(past), rto), checked, tell)
+        at = _now(subject)
+    path = inventory.path
+    file = quote(str(path.relative_to(Path.cwd()) if path.is_relative_to(Path.cwd()) else path))
+    commands: dict[Need, str] = {"bmc": f"pveha run {file} -m readiness", "inventory": f"pveha run {file} -m readiness"}
+    steps, record = _testing(file), track_record(past).sentence
+    return Assessment(
+        model.cluster.name, at, inventory.simulated, "inventory", checked, forecast, commands, steps, record
+    )
+
+
+def _forecast(make: Callable[[], WhatIf], checked: Checked, tell: Tell) -> WhatIf | None:
+    tell("forecasting each failure")
+    try:
+        return make()
+    except SiteError as error:
+        checked.untold.setdefault(str(error), []).append("Forecast")
+        return None
+
+
+def _testing(file: str) -> tuple[Step, ...]:
+    return (
+        Step(f"pveha plan {file} --pveha-preset quick", "shows what a test would break, and the consent that it needs"),
+        Step(f"pveha run {file} --pveha-preset quick", "checks this forecast with real failures, in about 45 minutes"),
+    )
+
+
+def _now(subject: Subject) -> str:
+    return f"{subject.site.clock.now().iso()[:19]}Z"

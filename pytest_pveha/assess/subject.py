@@ -1,0 +1,97 @@
+"""The site that is assessed: that of an inventory, or one that describes itself."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from pytest_pveha.assess.ways_in import Denials, WayIn
+from pytest_pveha.describe.access import Access
+from pytest_pveha.describe.draft import Draft, as_inventory
+from pytest_pveha.describe.guest_blocks import GOLD
+from pytest_pveha.describe.network_blocks import quorum_device
+from pytest_pveha.describe.source import Source
+from pytest_pveha.describe.storage_blocks import backup, ceph, replication, storages
+from pytest_pveha.errors import SiteError, UsageError
+from pytest_pveha.handles.connect import site_over
+from pytest_pveha.handles.guest import Guests, Nodes
+from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.site import Site
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.inventory.load import described
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.readiness.silent import each_node_asked
+
+
+@dataclass(frozen=True, slots=True)
+class Subject:
+    """A site that is open for one pass."""
+
+    observer: Observer
+    inventory: InventoryFile
+    declared: bool
+    """Whether a person wrote the inventory. Otherwise its limits are guesses, and it promises nothing."""
+    logins: Mapping[str, str | SiteError]
+    """Each node's boot id, or why its shell doesn't answer. Empty with a token alone."""
+    denials: Denials = field(default_factory=Denials)
+    unread: Mapping[str, str] = field(default_factory=dict)
+    """Parts of the site that couldn't be described, each with the reason."""
+
+    @property
+    def site(self) -> Site:
+        return self.observer.site
+
+
+def observer_of(site: Site, tested: float = 0.0) -> Observer:
+    """Return an observer that keeps no journal."""
+    return Observer(site, lambda kind, data: None, tested=tested)
+
+
+@contextmanager
+def declared(inventory: InventoryFile, site: Site, tested: float) -> Iterator[Subject]:
+    """Yield the site of an inventory.
+
+    Args:
+        tested: when its last run ended, in epoch seconds; 0 if there was none.
+    """
+    if not site.cluster.proxmox:
+        raise UsageError(
+            f"{inventory.path}: this site has no Proxmox VE; type: pveha run {inventory.path} -m readiness"
+        )
+    answers_for = site.cluster.membership().cluster
+    if answers_for != inventory.model.cluster.name:
+        raise UsageError(
+            f"{inventory.path}: the API answers for cluster {answers_for}, and the inventory is for "
+            f"{inventory.model.cluster.name}; correct cluster.api.endpoints"
+        )
+    # an agent's ping is a POST
+    observer = observer_of(replace(site, guests=Guests(replace(guest, agent=False) for guest in site.guests)), tested)
+    with each_node_asked(observer) as logins:
+        yield Subject(observer, inventory, declared=True, logins=logins)
+
+
+@contextmanager
+def self_described(way: WayIn) -> Iterator[Subject]:
+    """Yield the site as ``pveha init`` describes it, without BMCs, probes, rooms and networks."""
+    nodes = Nodes(Node(name, shell, None, way.clock, ()) for name, shell in way.shells.items())
+    draft = Draft()
+    draft.put("site", "name", value="assessed")
+    draft.put("cluster", "name", value=way.cluster)
+    draft.put("nodes", value={name: {} for name in nodes.names})
+    draft.put("objectives", "tiers", GOLD, value={"rto": "6 min"})
+    with each_node_asked(observer_of(site_over(described(draft.data), way.api, nodes, way.clock))) as logins:
+        # without shells: rooms and failure domains that are guessed from Ceph's CRUSH map must not alarm
+        source = Source(Access((), "", "", Path()), way.api, way.clock, nodes={})
+        for sid in source.tested():
+            draft.put("guests", sid, "tier", value=GOLD)
+        for read in (quorum_device, ceph, storages, replication, backup):
+            read(source, draft)
+        draft.data.get("backup", {}).pop("restore", None)
+        unread = {
+            where[0].replace("_", " "): why for where, why in (draft.unread | source.trouble).items() if not where[1:]
+        }
+        inventory = described(as_inventory(draft.data))
+        observer = observer_of(site_over(inventory, way.api, nodes, way.clock))
+        yield Subject(observer, inventory, False, logins if way.has_shells else {}, way.denials, unread)

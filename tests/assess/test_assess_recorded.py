@@ -1,0 +1,93 @@
+"""``pveha assess`` on the replies of a real control plane, Proxmox VE 9.1.9 on three nodes, in several states.
+
+The file has each state's replies as far as they differ from the healthy cluster's.
+"""
+
+from __future__ import annotations
+
+import json
+from functools import cache
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlencode
+
+import pytest
+from assess_kit import codes, silent
+
+from pytest_pveha.assess import text
+from pytest_pveha.assess.assessment import Assessment, assess_cluster
+from pytest_pveha.assess.page import page
+from pytest_pveha.assess.ways_in import by_token
+from pytest_pveha.clock import SECOND, LiveClock
+from pytest_pveha.wire import pve_api
+from pytest_pveha.wire.tls import Trust
+
+RECORDED = json.loads((Path(__file__).parent / "recorded" / "api-pve-9.1.9.json").read_text())
+STATES = [state for state in RECORDED if state != "version"]
+NOT_RECORDED: dict[str, Any] = {
+    "/access/permissions?path=%2F": {"/": {"Sys.Audit": 1, "VM.Audit": 1, "Datastore.Audit": 1}},
+    "/cluster/config/qdevice": {},
+    "/cluster/replication": [],
+    "/cluster/tasks": [],
+    "/storage": [{"storage": "local", "type": "dir", "content": "iso", "path": "/var/lib/vz"}],
+}
+"""What such a cluster says, where the recording has no reply. Any other such request is refused to the token."""
+
+
+@cache
+def assessed(state: str) -> Assessment:
+    replies = {path: {"status": 200, "data": data} for path, data in NOT_RECORDED.items()}
+    replies |= RECORDED["healthy"] | RECORDED[state]
+
+    def call(line: object, method: str, path: str, params: dict[str, Any]) -> Any:
+        assert method == "GET"
+        if path.endswith("/ceph/status"):
+            raise pve_api._Refused(500, "binary not installed: /usr/bin/ceph-mon")
+        reply = replies.get(f"{path}?{urlencode(params)}".rstrip("?"), {"status": 403, "reason": "not recorded"})
+        if reply["status"] != 200:
+            raise pve_api._Refused(reply["status"], reply["reason"])
+        return reply["data"]
+
+    clock, status = LiveClock(), replies["/cluster/ha/status/manager_status"]["data"]
+    stamps = [status["manager_status"]["timestamp"], *(lrm["timestamp"] for lrm in status["lrm_status"].values())]
+    clock.began = max(stamps) * SECOND - clock.now().mono
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(pve_api._Line, "call", call)
+        trust = Trust(fingerprints=("00:" * 31 + "00",))
+        with by_token(("recorded.invalid", 8006), "look@pve!only", lambda: "unused", trust, clock) as way:
+            return assess_cluster(way, silent)
+
+
+@pytest.mark.parametrize("state", ["healthy", "with-rule"])
+def test_a_healthy_cluster_has_only_the_warnings_of_its_defaults(state: str) -> None:
+    result = assessed(state)
+    assert (result.verdict, result.checked.untold) == ("warning", {})
+    assert codes(result, "warning") >= {"corosync-one-link", "shutdown-policy"}
+    assert result.single_points == ["link 0 fails"]
+
+
+@pytest.mark.parametrize(
+    ("state", "failures"),
+    [
+        ("maintenance-n3", {"lrms"}),
+        ("after-loss-25s", {"quorate"}),
+        ("after-loss-90s-fencing", {"quorate", "services"}),
+        ("after-recovery", {"quorate"}),
+        ("isolated-n3-as-it-sees-itself", {"quorate"}),
+    ],
+)
+def test_a_cluster_in_trouble_fails(state: str, failures: set[str]) -> None:
+    assert codes(assessed(state), "fail") == failures
+
+
+def test_what_a_wrong_clock_could_explain_only_warns_without_a_shell() -> None:
+    """The LRM of the lost node is silent, or its clock is behind: only SSH could tell."""
+    assert "lrms" in codes(assessed("after-recovery"), "warning")
+
+
+@pytest.mark.parametrize("state", STATES)
+def test_every_state_has_all_forms(state: str) -> None:
+    """Each node has its row in all of them, also one that is down."""
+    result = assessed(state)
+    for form in ("\n".join(text.page(result, 100)), page(result), json.dumps(result.to_json())):
+        assert all(f"{node} fails" in form for node in ("n1", "n2", "n3"))
