@@ -12,6 +12,7 @@ from typing import Any
 from pytest_pveha.describe.draft import Draft, Machine
 from pytest_pveha.describe.source import Source
 from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.handles.cluster import FFSPLIT
 from pytest_pveha.handles.node import Node
 from pytest_pveha.wire.first_contact import certificate, speaks_ipmi
 from pytest_pveha.wire.pve_api import api_path
@@ -24,8 +25,6 @@ _LAN = re.compile(r"^(IP Address|Subnet Mask|MAC Address)\s*: (\S+)\s*$", re.MUL
 """Lines of ``ipmitool lan print``."""
 _CEPH = re.compile(r"^\s*(public|cluster)[ _]network\s*=\s*(\S+)\s*$", re.MULTILINE)
 """Lines of ceph.conf with one network."""
-_SPLIT = "Fifty-Fifty split"
-"""What corosync-qdevice calls its algorithm ffsplit. Any other one is a kind of lms (recorded on corosync 3.1.7)."""
 
 
 def quorum_device(source: Source, draft: Draft) -> None:
@@ -38,7 +37,7 @@ def quorum_device(source: Source, draft: Draft) -> None:
         draft.put("quorum_device", "host", value=host)
         if port != QNETD_PORT:
             draft.put("quorum_device", "port", value=int(port))
-        algorithm = "ffsplit" if device.word("Algorithm") == _SPLIT else "lms"
+        algorithm = "ffsplit" if device.word("Algorithm") == FFSPLIT else "lms"
         draft.put("quorum_device", "algorithm", value=algorithm)
 
 

@@ -115,7 +115,8 @@ class _Restarts:
 
     def _timed(self, outcome: Outcome) -> Outcome:
         state, manager, nodes = self._state, self._state.manager, outcome.nodes
-        fence = timing.fenced(master=manager.master in self._lost, noticed=state.ring.settles, lives_on=self._lives_on)
+        master = manager.master in self._lost if manager.master in state.online else None
+        fence = timing.fenced(master=master, noticed=state.ring.settles, lives_on=self._lives_on)
         # an LRM without guests may become idle at any time
         idle = any(not manager.at_work(node) for node in nodes)
         task = timing.start_task(GuestId.of(outcome.sid).number, state.start_tasks)

@@ -34,15 +34,16 @@ class Measured:
     """The most seconds from a fence until the last guest's process ran."""
 
 
-def fenced(*, master: bool, noticed: float, lives_on: float = 0.0) -> Span:
+def fenced(*, master: bool | None, noticed: float, lives_on: float = 0.0) -> Span:
     """Return when HA has fenced the node.
 
     Args:
-        master: whether the CRM master is lost.
+        master: whether the CRM master is among the lost nodes; None if it was lost before and has no successor yet.
         noticed: the most seconds that corosync needs to form a membership without the node.
         lives_on: the most seconds for which the node stays a member after the fault.
     """
-    low, high = ha_timers.MASTER_FENCED if master else ha_timers.FENCED
+    low = (ha_timers.MASTER_FENCED if master else ha_timers.FENCED)[0]
+    high = (ha_timers.FENCED if master is False else ha_timers.MASTER_FENCED)[1]
     return low, lives_on + max(high, noticed + ha_timers.FENCE_DELAY + 2 * ha_timers.ROUND)
 
 

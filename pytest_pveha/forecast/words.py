@@ -60,7 +60,8 @@ def _restarts(outcomes: Sequence[Outcome]) -> Iterator[str]:
     spread = len(groups) > MOST_SENTENCES
     for group in _groups(restarting, lambda outcome: outcome.responds is None) if spread else groups:
         nodes = sorted({node for outcome in group for node in outcome.nodes})
-        where = f"{len(nodes)} nodes" if spread and len(nodes) > 1 else listed(nodes, "or")
+        where = listed(nodes, "or") if len(nodes) <= MOST_NAMES else f"any of {len(nodes)} nodes"
+        where = f"{len(nodes)} nodes" if spread and len(nodes) > 1 else where
         times = [time for outcome in group if (time := outcome.responds or outcome.starts)]
         when = span(min(low for low, _ in times), max(high for _, high in times))
         if group[0].responds is None:

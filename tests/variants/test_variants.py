@@ -49,6 +49,8 @@ def assert_green(here: whole_run.Place, variant: Variant, suite: str, **simulato
         set(suite_tests()) if suite == EVERY else {suite.partition("[")[0]} & set(suite_tests())
     )
     assert here.open_runs() == []
+    forecasts = [forecast for test in outcome.verdict["tests"] for forecast in test.get("forecasts", ())]
+    assert [forecast for forecast in forecasts if forecast["result"] == "missed"] == []
 
 
 def test_every_suite_of_the_table_exists() -> None:

@@ -129,6 +129,13 @@ def test_master_takes_longer_and_a_busy_target_needs_no_lock() -> None:
     assert [row(forecast, "node", node).guests[0].starts for node in ("n1", "n2")] == [(170, 205), (120, 155)]
 
 
+def test_loss_while_the_master_is_dead_may_wait_for_its_successor() -> None:
+    members = [{"type": "node", "name": f"n{number}", "online": int(number > 1)} for number in range(1, 6)]
+    replies = {"/cluster/status": [{"type": "cluster", "name": "prod", "quorate": 1}, *members]}
+    forecast = what_if(Cluster([Vm("a", "n2")], count=5, replies=replies).site())
+    assert row(forecast, "node", "n2").guests[0].starts == (120, 210)
+
+
 @pytest.mark.parametrize(("tasks", "latest"), [([start(100, 38)], [195, 195, 235]), ([], [180, 180, 205])])
 def test_guests_wait_for_a_worker_as_long_as_starts_take(tasks: list[dict[str, Any]], latest: list[int]) -> None:
     replies = {"/cluster/tasks": tasks, "/cluster/options": {"max_workers": 2}}
