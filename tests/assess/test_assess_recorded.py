@@ -17,9 +17,12 @@ from assess_kit import codes, silent
 from pytest_pveha.assess import text
 from pytest_pveha.assess.assessment import Assessment, assess_cluster
 from pytest_pveha.assess.page import page
-from pytest_pveha.assess.ways_in import by_token
+from pytest_pveha.assess.ways_in import as_root, by_token
 from pytest_pveha.clock import SECOND, LiveClock
+from pytest_pveha.errors import Unreachable
 from pytest_pveha.wire import pve_api
+from pytest_pveha.wire.piped_shell import Here, PipedShell
+from pytest_pveha.wire.ssh import CommandResult
 from pytest_pveha.wire.tls import Trust
 
 RECORDED = json.loads((Path(__file__).parent / "recorded" / "api-pve-9.1.9.json").read_text())
@@ -91,3 +94,31 @@ def test_every_state_has_all_forms(state: str) -> None:
     result = assessed(state)
     for form in ("\n".join(text.page(result, 100)), page(result), json.dumps(result.to_json())):
         assert all(f"{node} fails" in form for node in ("n1", "n2", "n3"))
+
+
+def test_what_a_real_pvesh_printed_is_understood(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Status, output and errors of pvesh on Proxmox VE 9.2.11, whose nodes have no Ceph and no HA groups."""
+    printed = json.loads((Path(__file__).parent / "recorded" / "pvesh-pve-9.2.11.json").read_text())
+    clock = LiveClock()
+    manager = json.loads(printed["pve1: /cluster/ha/status/manager_status"][1])["manager_status"]
+    clock.began = manager["timestamp"] * SECOND - clock.now().mono
+
+    def started(shell: PipedShell, words: list[str], seconds: float) -> CommandResult:
+        asked = f"{shell._who[:4]}: {' '.join([words[2], *words[5:]])}"
+        if asked not in printed:
+            raise Unreachable("not recorded")
+        status, out, err = printed[asked]
+        return CommandResult(status, out.encode(), err.encode(), clock.now(), clock.now())
+
+    monkeypatch.setattr(PipedShell, "_started", started)
+    monkeypatch.setattr(PipedShell, "open", lambda shell: None)
+    with as_root("pve1", Here(), clock) as way:
+        result = assess_cluster(way, silent)
+    assert (codes(result, "fail"), codes(result, "warning")) == (set(), {"shutdown-policy", "backups-unverifiable"})
+    assert {"Failover capacity", "HA master", "HA rules", "Recent backups"} <= set(result.checked.passed)
+    assert result.forecast is not None
+    assert {guest.name: guest.nodes for row in result.forecast.rows[:3] for guest in row.guests} == {
+        "dns": ("pve1",),
+        "web": ("pve1",),
+    }
+    assert result.single_points == ["storage shared fails"]
