@@ -17,6 +17,9 @@ POWER = frozenset({"power-cut", "power-cut-by-peer"})
 EVENT = "power_loss"
 """The event that hits the nodes that no other test takes the power from."""
 
+PHYSICAL, POWER_LOSS = "test_physical_power_cut", "test_power_loss_of_one_node"
+"""The first repeats the second where no node has a BMC, because that then cuts mains power too."""
+
 REPEATS = {
     "test_rolling_reboot": {
         f"{test}[{role}]"
@@ -37,8 +40,11 @@ REPEATS = {
 
 def repeated(tests: Sequence[SuiteTest]) -> list[SuiteTest]:
     """Return the selected tests whose faults other selected tests inject in every role."""
-    names = [test.id.rpartition("::")[2] for test in tests]
-    return [test for test, name in zip(tests, names, strict=True) if name in REPEATS and REPEATS[name] <= {*names}]
+    named = [(test, test.id.rpartition("::")[2]) for test in tests]
+    names = {name for _, name in named}
+    by_mains = (name for test, name in named if name.startswith(POWER_LOSS) and _cuts_only_mains(test))
+    repeats = REPEATS | {name.replace(POWER_LOSS, PHYSICAL): {name} for name in by_mains}
+    return [test for test, name in named if name in repeats and repeats[name] <= names]
 
 
 def surplus(tests: Sequence[SuiteTest], nodes: int) -> list[SuiteTest]:
@@ -60,6 +66,10 @@ def surplus(tests: Sequence[SuiteTest], nodes: int) -> list[SuiteTest]:
 
 def _judges_event(test: SuiteTest) -> bool:
     return EVENT in test.fixtures
+
+
+def _cuts_only_mains(test: SuiteTest) -> bool:
+    return test.declared is not None and {*test.declared.breaks} <= {"mains-cut", "cord-pulled"}
 
 
 def _cuts_power(test: SuiteTest) -> bool:
