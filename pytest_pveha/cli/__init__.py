@@ -69,7 +69,7 @@ exit codes:
   1    no: not ready, different, worse, not intact
   2    the command line is wrong
   4    the inventory or a file named on the command line cannot be used
-  6    can't tell: the site doesn't answer or is in use, or the record can't be read
+  6    can't tell: the site doesn't respond or is in use, or the record can't be read
   7    a fault is left unhealed
   130  interrupted (143: by SIGTERM, 129: by SIGHUP)
 """

@@ -191,7 +191,7 @@ def _master(observer: Observer) -> Answer:
 
 @check(
     "lrms",
-    "Every LRM is alive",
+    "Every LRM is running",
     "Run `ha-manager status`. End a forgotten maintenance with `ha-manager crm-command node-maintenance disable "
     "NODE`, or run `systemctl restart pve-ha-lrm` on the node",
     short="HA on each node",

@@ -120,7 +120,7 @@ def _no_second_link(inventory: InventoryFile) -> str | None:
     if links == 1:
         return (
             "corosync has one link, so nodes that lose it lose quorum and reset themselves; add a second one over "
-            f"another network card and switch, and to {where} in the inventory"
+            f"another NIC and switch, and to {where} in the inventory"
         )
     if switch := only_ring_switch(inventory):
         return (

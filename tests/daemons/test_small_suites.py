@@ -103,7 +103,7 @@ def test_loss_of_a_link(small: SmallSite) -> None:
     assert claims["fences"] == "not proven"
     assert said.test("of_one_node[pve1-1]")["verdict"] == "accepted"
     lacking = {row["id"] for row in said.verdict["not_proven"]}
-    assert {"fences", "HA is armed", "Every LRM is alive"} <= lacking
+    assert {"fences", "HA is armed", "Every LRM is running"} <= lacking
     tidy(small)
 
 

@@ -84,7 +84,7 @@ def take_with_retries(observer: Observer, *, settings_too: bool = False) -> Snap
         with one_pass(observer.site.clock):
             seen = take(observer)
             snapshots.append(with_settings(observer, seen) if settings_too else seen)
-        return yes("all of it answers")
+        return yes("all of it responds")
 
     try:
         wait_until(Condition("the site seen whole", ask), RETRY_FOR, observer)
