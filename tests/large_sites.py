@@ -64,7 +64,7 @@ def cost(command: str, site: Path, here: Place, *, latency: float = 0.0, cold: b
         words = [sys.executable, "-m", "benchmarks.counted", command, str(site)]
     counts = here.folder / "counted.json"
     environment = {**here.environment, "PVEHA_COUNTED": str(counts), "PVEHA_LATENCY": str(latency)}
-    environment |= {COLD: "1"} if cold else {}
+    environment |= COLD if cold else {}
     done = subprocess.run(words, cwd=whole_run.ROOT, env=environment, capture_output=True, text=True, check=False)
     assert counts.is_file(), done.stdout + done.stderr
     counted = json.loads(counts.read_text())
