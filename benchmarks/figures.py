@@ -304,7 +304,7 @@ def reading(nodes: int, guests: int, goal: float | None, *only: str) -> bool:
     real site the two overlap in part. Logins, BMCs and the nodes' own work for a command take no time here.
     """
     good, most = True, large_sites.allowed(nodes, guests)
-    for command in only or ("check", "readiness"):
+    for command in only or ("check", "readiness", "assess"):
         with whole_run.place() as here:
             cost = large_sites.cost(command, large_sites.inventory(here, nodes, guests), here, latency=0.04, cold=True)
         took = cost.waited + cost.cpu

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from pytest_pveha.assess.ways_in import Denials, WayIn
-from pytest_pveha.describe.access import Access
+from pytest_pveha.describe.access import Access, refuse_large
 from pytest_pveha.describe.draft import Draft, as_inventory
 from pytest_pveha.describe.guest_blocks import GOLD
 from pytest_pveha.describe.network_blocks import quorum_device
@@ -84,6 +84,7 @@ def self_described(way: WayIn) -> Iterator[Subject]:
     with each_node_asked(observer_of(site_over(described(draft.data), way.api, nodes, way.clock))) as logins:
         # without shells: rooms and failure domains that are guessed from Ceph's CRUSH map must not alarm
         source = Source(Access((), "", "", Path()), way.api, way.clock, nodes={})
+        refuse_large(source.cluster, way.clock)
         for sid in source.tested():
             draft.put("guests", sid, "tier", value=GOLD)
         for read in (quorum_device, ceph, storages, replication, backup):

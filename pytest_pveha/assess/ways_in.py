@@ -133,6 +133,8 @@ class _Auditor(PveApi):
 class _NoShell(Ssh):
     """The shell of a node for whoever has only a token."""
 
+    exists = False
+
     def __init__(self, denials: Denials) -> None:
         self._denials = denials
 

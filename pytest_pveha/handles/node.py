@@ -278,6 +278,11 @@ class Node:
             raise self._given_up
         return self._ssh
 
+    @property
+    def has_shell(self) -> bool:
+        """Return whether our access includes a shell on the node, whether or not that answers."""
+        return self._ssh is not None and self._ssh.exists
+
     @contextmanager
     def given_up(self, because: SiteError) -> Iterator[None]:
         """While open, every question over SSH fails at once with that error.

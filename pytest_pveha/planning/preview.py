@@ -29,8 +29,9 @@ from pytest_pveha.planning.other_runs import ask_others
 from pytest_pveha.planning.preflights import Preflights
 from pytest_pveha.planning.rights import ask_rights
 from pytest_pveha.planning.skips import skip_of
-from pytest_pveha.readiness.checks import run_checks
+from pytest_pveha.readiness.checks import blocking_checks
 from pytest_pveha.readiness.organisation import date_of
+from pytest_pveha.readiness.silent import each_node_asked
 from pytest_pveha.report.plan import plan_lines
 from pytest_pveha.run.approval import Approved, approved, needed
 from pytest_pveha.run.backup_jobs import due, moment
@@ -420,12 +421,13 @@ class Preview:
             if all(test.declared is None for test in tests):
                 return _Outlook(scene, document, {}, missing)
             observer = Observer(site, lambda kind, data: None)
-            jobs = self._jobs(observer)
-            answers = [ask_others(inventory, site), *ask_rights(inventory, observer)]
-            troubles = [answer for answer in answers if answer.verdict in ("no", "cant_tell")]
-            gate = Gate.of(run_checks(observer), inventory)
-            known = _learn(inventory, asked.history, observer, with_ceph(scene, observer, tests), gate)
-            decisions = _decide(known, document, tests)
+            with each_node_asked(observer):
+                jobs = self._jobs(observer)
+                answers = [ask_others(inventory, site), *ask_rights(inventory, observer)]
+                troubles = [answer for answer in answers if answer.verdict in ("no", "cant_tell")]
+                gate = Gate.of(blocking_checks(observer), inventory)
+                known = _learn(inventory, asked.history, observer, with_ceph(scene, observer, tests), gate)
+                decisions = _decide(known, document, tests)
             return _Outlook(known.scene, document, decisions, troubles + missing, gate.warnings, jobs)
 
     def _jobs(self, observer: Observer) -> list[str]:

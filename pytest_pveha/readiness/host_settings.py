@@ -7,6 +7,7 @@ from functools import cache
 
 from pytest_pveha.handles import guest_volumes, huge_pages, ring_cards
 from pytest_pveha.handles.cluster import GuestRow
+from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.huge_pages import LARGE, SMALL
 from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.observer import Observer
@@ -122,7 +123,7 @@ def pending_changes(observer: Observer) -> Answer:
     """A start applies them (qemu-server 9.2.6, QemuServer.pm, vm_start_nolock; pve-container 6.1.10, LXC.pm)."""
     site, homes = observer.site, {row.sid: row.node for row in _started(observer)}
     # one command for each node saves a request for each guest
-    files = site.nodes.named(homes.values()).answering(guest_volumes.files)
+    files = Nodes(node for node in site.nodes.named(homes.values()) if node.has_shell).answering(guest_volumes.files)
     settled = {sid for texts in files.values() for sid, text in texts.items() if not guest_volumes.has_pending(text)}
     pending = in_parallel(
         (sid for sid in homes if sid not in settled), lambda sid: site.cluster.pending(sid, homes[sid])

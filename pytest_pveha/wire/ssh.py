@@ -123,6 +123,9 @@ class Ssh:
     Several threads may use it: each has its own connection, so the deadline of one breaks no command of another.
     """
 
+    exists = True
+    """False for a stand-in that refuses every command."""
+
     def __init__(self, target: SshTarget, clock: Clock) -> None:
         redaction.install()
         _quieten()
