@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -15,7 +15,7 @@ from pytest_pveha.observe.answer import Answer, cant_tell, no, together, yes
 from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import Pass, one_pass
-from pytest_pveha.readiness.check import PARTS, REGISTERED, Ask, Check
+from pytest_pveha.readiness.check import PARTS, REGISTERED, Ask, Check, CheckResult
 from pytest_pveha.terms.finding import Finding, define, in_words
 from pytest_pveha.terms.levels import Levels
 
@@ -42,8 +42,12 @@ FRESH = 60 * SECOND
 class RepeatedChecks:
     """The checks that a fault can affect, and that passed before the first one."""
 
-    def __init__(self, observer: Observer, levels: Levels) -> None:
-        """Ask the checks. What they warn of or refuse tests for now isn't held against a test later."""
+    def __init__(self, observer: Observer, levels: Levels, gate: Iterable[CheckResult] = ()) -> None:
+        """Ask the checks. What they warn of or refuse tests for now isn't held against a test later.
+
+        Args:
+            gate: answers from a moment ago. These checks aren't asked again.
+        """
         self._observer = observer
         self._levels = levels
         self._checks: list[Check] = []
@@ -51,10 +55,11 @@ class RepeatedChecks:
         """Code, subject and level of those findings."""
         site = observer.site
         checks = [check for part, there in PARTS.items() if there(site) for check in REGISTERED[part].values()]
-        looking = Pass(site.clock)
+        looking, answers = Pass(site.clock), {result.check.ask: result.answer for result in gate}
         for check in (check for check in checks if check.again):
+            question = check.ask_again or check.ask
             with looking.open():
-                found = levels.of(_found(check, ask(check.ask_again or check.ask, observer)))
+                found = levels.of(_found(check, answers.get(question) or ask(question, observer)))
             if check.blocks or all(one.level in _TOLERATED for one in found):
                 self._checks.append(check)
                 found += levels.of(_found(check, ask(check.ask_last, observer))) if check.ask_last else []

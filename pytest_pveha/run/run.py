@@ -319,7 +319,7 @@ class Run:
         self._permission.refuse_late(takes)
         wait_for_backups(self.observer, takes, self._permission.left, self.stop_asked)
         self.guard.takes = takes
-        first = self._as_before is None
+        first, gate_is_new = self._as_before is None, self._gate is None
         self.guard.gate = Gate.of(self.gate(), self.declared)
         if shut := self.guard.gate.shut:
             raise carrying(PreflightRefused(f"the site isn't ready for faults: {in_words(shut, len(shut))}"), *shut)
@@ -327,7 +327,8 @@ class Run:
             self._look_again()
             places = sorted(self.found.guests.items())
             running = {sid: Placement.of(place).node for sid, place in places if Placement.of(place).state == "running"}
-            self._as_before = Baseline(self.observer, running, self.declared.levels)
+            just_asked = self.gate() if gate_is_new else ()
+            self._as_before = Baseline(self.observer, running, self.declared.levels, just_asked)
             self._addresses = Addresses(self.observer, running)
         self._permission.refuse_late(takes)  # the gate may have taken minutes
 

@@ -15,6 +15,7 @@ from pytest_pveha.observe.state import same_guest
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.observe.unobserved import note_unobserved
 from pytest_pveha.readiness.again import EVERY, RepeatedChecks
+from pytest_pveha.readiness.check import CheckResult
 from pytest_pveha.scenario.returned_nodes import SameNodes
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.guest_id import GuestId
@@ -31,10 +32,12 @@ BOOTS = 600.0
 class Baseline:
     """The readiness checks that passed, the sizes of the nodes, and the marks of the guests."""
 
-    def __init__(self, observer: Observer, running: Iterable[str], levels: Levels) -> None:
+    def __init__(
+        self, observer: Observer, running: Iterable[str], levels: Levels, gate: Iterable[CheckResult] = ()
+    ) -> None:
         """Ask the site. ``running`` are all guests that run; of VMs outside the inventory only the agent is asked."""
         self._observer = observer
-        self.checks = RepeatedChecks(observer, levels)
+        self.checks = RepeatedChecks(observer, levels, gate)
         self.nodes = SameNodes(observer)
         named = observer.site.guests
         others = [sid for sid in running if GuestId.of(sid).is_vm and sid not in named.sids]
