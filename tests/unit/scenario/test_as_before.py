@@ -27,7 +27,7 @@ def site(monkeypatch):
     def compare(observer, guest, node, marks):
         return state.answers.get((guest.sid, node), [])
 
-    monkeypatch.setattr(as_before, "RepeatedChecks", lambda observer, levels: None)
+    monkeypatch.setattr(as_before, "RepeatedChecks", lambda observer, levels, gate: None)
     monkeypatch.setattr(as_before, "SameNodes", lambda observer: None)
     monkeypatch.setattr(as_before, "wait_until", lambda *_, **__: None)
     monkeypatch.setattr(as_before.same_guest, "read_marks", read_marks)
