@@ -21,12 +21,15 @@ class Forecaster:
         self._measured = measured
         self._hardware: dict[str, Hardware] = {}
 
-    def line(self, fault: str, lost: Collection[str], *, lives_on: float, alone: bool) -> ForecastLine:
+    def line(
+        self, fault: str, lost: Collection[str], *, lives_on: float, gone: Collection[str], alone: bool
+    ) -> ForecastLine:
         """Return where and when HA will start the guests of these nodes. Guests with an open outcome are left out.
 
         Args:
             fault: its name in the journal.
             lives_on: the most seconds for which the nodes stay members after the fault.
+            gone: the nodes that other faults have taken away.
             alone: whether nothing else is broken. Boot times count only for the loss of one node on a whole site.
 
         Raises:
@@ -34,7 +37,7 @@ class Forecaster:
         """
         measured = self._measured if alone and len(lost) == 1 else Measured(start=self._measured.start)
         with one_pass(self._site.clock):
-            found = outcomes(ClusterState(self._site, self._hardware), lost, measured, lives_on)
+            found = outcomes(ClusterState(self._site, self._hardware, gone), lost, measured, lives_on)
         guests = {
             guest.sid: ForecastGuest(guest.nodes, guest.starts, guest.responds)
             for guest in found

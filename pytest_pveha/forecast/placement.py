@@ -139,10 +139,14 @@ class _Recovery:
         self._sized = all(load.size.cpus and load.size.memory for load in self._online.values())
         self._mode = ha.mode if ha.mode in (STATIC, DYNAMIC) and self._sized else BASIC
         self._unsettled = any(
-            service.state in (*_MOVING, "fence", "recovery")
+            service.state in _MOVING or (service.node not in lost and self._must_leave(service))
             for service in ha.services.values()
-            if service.node not in lost or service.state in _MOVING
         )
+
+    def _must_leave(self, service: Service) -> bool:
+        """Return whether HA will take the service off its node. A lost node's stay ``started`` for a minute."""
+        stranded = service.node not in self._online and service.state not in ("stopped", *_LEFT_ALONE)
+        return stranded or service.state in ("fence", "recovery")
 
     def unknowable(self, sids: Collection[str]) -> str:
         """Say why the scheduler's choice can't be known; empty if it can."""

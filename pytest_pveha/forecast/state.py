@@ -44,10 +44,12 @@ class ClusterState:
 
     Args:
         hardware: the guests' configurations that were read before. Those that are read now are added.
+        gone: nodes that are lost already, although the cluster may not have noticed yet.
     """
 
-    def __init__(self, site: Site, hardware: dict[str, Hardware] | None = None) -> None:
+    def __init__(self, site: Site, hardware: dict[str, Hardware] | None = None, gone: Collection[str] = ()) -> None:
         self.site = site
+        self._gone = gone
         self.unknown: dict[str, None] = {}
         """Sentences about what couldn't be read, in order."""
         self._hardware = {} if hardware is None else hardware
@@ -69,7 +71,7 @@ class ClusterState:
 
     @cached_property
     def online(self) -> list[str]:
-        return sorted(name for name, online in self.membership.online.items() if online)
+        return sorted(name for name, online in self.membership.online.items() if online and name not in self._gone)
 
     @cached_property
     def manager(self) -> Manager:

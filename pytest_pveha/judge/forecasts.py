@@ -133,15 +133,17 @@ class _Loss:
     def _upsets(self) -> Iterable[tuple[int, str]]:
         """Yield the moments from which on the cluster is no longer the one of the forecast.
 
-        A node that is back may keep its guests, take them back, or delay the expiry of its lock.
+        A node that is back may keep or take guests, or delay the expiry of a lock.
         """
-        for node in self._lost:
+        for node in {*self._lost, *self._test.scene.nodes}:
             for seen in self._since(f"membership/{node}"):
                 if (seen.old, seen.new) == ("offline", "online"):
                     yield seen.low, f"{node} was back first"
         for other in self._test.faults:
             if other.before is not None and other.before > self._begin:
                 yield other.before, "another fault came first"
+            elif other is not self._fault and other.heal_at is not None and other.heal_at > self._begin:
+                yield other.heal_at, "another fault ended first"
 
     def _since(self, what: str) -> list[Seen]:
         return [seen for seen in self._test.told(what) if seen.high >= self._begin]

@@ -112,8 +112,9 @@ class Guard:
         if not reach.nodes or orderly or open_ended or not self._observer.site.cluster.proxmox:
             return
         lives_on = ha_timers.RESET if fault.family == "process" and not isinstance(fault, KernelCrash) else 0.0
+        gone = {node for other in standing for node in other.nodes} - reach.nodes
         try:
-            line = self._forecaster.line(name, reach.nodes, lives_on=lives_on, alone=not standing)
+            line = self._forecaster.line(name, reach.nodes, lives_on=lives_on, gone=gone, alone=not standing)
         except SiteError as error:
             Note(f"no forecast for {name}: {error}").write_to(self._observer.write)
             return

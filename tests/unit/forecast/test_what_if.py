@@ -213,10 +213,17 @@ def test_large_cluster_is_read_once_and_told_in_few_sentences() -> None:
     assert cluster.asked.total() <= 320 + 20
 
 
+def test_node_that_another_fault_has_taken_is_no_target_and_its_guests_come_first() -> None:
+    """The API still calls that node online, and its guests started."""
+    forecaster = Forecaster(Cluster([Vm("a", "n2"), Vm("b", "n3")], count=5).site(), Measured())
+    line = forecaster.line("cut", ["n2"], lives_on=0, gone=["n3"], alone=False)
+    assert {sid: guest.nodes for sid, guest in line.guests.items()} == {"vm:100": ("n1", "n4", "n5")}
+
+
 def test_run_reads_only_the_lost_guests_and_each_only_once() -> None:
     cluster = Cluster([Vm("a", "n2"), Vm("b", "n2", ha=False), Vm("c", "n3")])
     forecaster = Forecaster(cluster.site(), Measured({"vm:100": (20, 20)}))
-    first, second = (forecaster.line("cut", ["n2"], lives_on=0, alone=alone) for alone in (True, False))
+    first, second = (forecaster.line("cut", ["n2"], lives_on=0, gone=(), alone=alone) for alone in (True, False))
     assert first.to_json()["guests"] == {"vm:100": {"nodes": ["n1"], "starts": [120, 160], "responds": [135, 190]}}
     assert second.guests["vm:100"].responds is None
     assert [(path, count) for path, count in cluster.asked.items() if "qemu" in path] == [
