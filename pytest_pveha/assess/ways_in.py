@@ -41,8 +41,17 @@ class WayIn:
 
 
 @contextmanager
-def as_root(who: str, way: Way, clock: Clock) -> Iterator[WayIn]:
-    """Yield the cluster of the node that this way leads to: its API by pvesh, and the other nodes through this one."""
+def as_root(who: str, way: Way, clock: Clock, tell: Callable[[str], None] = lambda line: None) -> Iterator[WayIn]:
+    """Yield the cluster of the node that this way leads to: its API by pvesh, and the other nodes through this one.
+
+    ``tell`` gets a line of progress, but none while ssh may ask on the terminal.
+    """
+
+    def log_in(shell: PipedShell) -> None:
+        tell(f"logging in: {shell.who}")
+        with suppress(SiteError):  # the shell remembers it, and the checks report it
+            shell.open()
+
     with ExitStack() as stack:
         stack.callback(way.close)
         first = PveshShell(who, way, clock)
@@ -57,13 +66,8 @@ def as_root(who: str, way: Way, clock: Clock) -> Iterator[WayIn]:
             shells |= {node: PipedShell(f"{node} (from {local})", ways[node], clock) for node in others}
             for shell in (*apis.values(), *shells.values()):
                 stack.callback(shell.close)
-            in_parallel((*apis.values(), *shells.values()), _log_in)
+            in_parallel((*apis.values(), *shells.values()), log_in)
         yield WayIn(name, Pvesh(apis), shells, clock)
-
-
-def _log_in(shell: PipedShell) -> None:
-    with suppress(SiteError):  # the shell remembers it, and the checks report it
-        shell.open()
 
 
 @contextmanager

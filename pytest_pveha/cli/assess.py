@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from pytest_pveha.assess.assessment import Assessment
     from pytest_pveha.assess.ways_in import WayIn
     from pytest_pveha.clock import Clock
+    from pytest_pveha.wire.piped_shell import Way
 
 EXITS = {"ok": 0, "warning": 0, "fail": 1, "unknown": 6}
 PLUGIN_EXITS = {"ok": 0, "warning": 1, "fail": 2, "unknown": 3}
@@ -129,7 +130,7 @@ def _assess(options: argparse.Namespace) -> Assessment:
     with _progress(clock, silent=options.quiet or options.monitoring) as tell:
         if kind == "an inventory":
             return assess_inventory(load(Path(options.target)), options.reports or Path("reports"), tell)
-        with _WAYS[kind](options, clock) as way:
+        with _by_token(options, clock) if kind == "the API" else _as_root(options, clock, tell) as way:
             return assess_cluster(way, tell)
 
 
@@ -142,21 +143,22 @@ def _kind(target: str | None) -> str:
     return "an inventory" if is_file else "SSH"
 
 
-def _on_this_node(options: argparse.Namespace, clock: Clock) -> AbstractContextManager[WayIn]:
+def _as_root(options: argparse.Namespace, clock: Clock, tell: _Progress) -> AbstractContextManager[WayIn]:
     from pytest_pveha.assess.ways_in import as_root
     from pytest_pveha.wire.piped_shell import Here
 
+    if options.target is not None:
+        return as_root(*_login(options, clock), clock, tell)
     if shutil.which("pvesh") is None:
         raise UsageError(
             "this machine is no node of Proxmox VE; name one: pveha assess root@NODE, or pveha assess https://NODE:8006"
         )
     if os.geteuid() != 0:
         raise UsageError("only root can read the cluster on a node; type: sudo pveha assess")
-    return as_root("this node", Here(), clock)
+    return as_root("this node", Here(), clock, tell)
 
 
-def _over_ssh(options: argparse.Namespace, clock: Clock) -> AbstractContextManager[WayIn]:
-    from pytest_pveha.assess.ways_in import as_root
+def _login(options: argparse.Namespace, clock: Clock) -> tuple[str, Way]:
     from pytest_pveha.wire.piped_shell import OwnSsh
 
     login = _LOGIN.fullmatch(options.target)
@@ -170,7 +172,7 @@ def _over_ssh(options: argparse.Namespace, clock: Clock) -> AbstractContextManag
             raise UsageError(f"{path}: there is no such file")
         words += [] if path is None else [flag, str(path)]
     user, host = login["user"] or "root", login["v6"] or login["host"]
-    return as_root(f"{user}@{host}", OwnSsh(user, host, words, clock, asks=_may_ask()), clock)
+    return f"{user}@{host}", OwnSsh(user, host, words, clock, asks=_may_ask())
 
 
 def _by_token(options: argparse.Namespace, clock: Clock) -> AbstractContextManager[WayIn]:
@@ -192,9 +194,6 @@ def _by_token(options: argparse.Namespace, clock: Clock) -> AbstractContextManag
     pins = () if options.ca_file else (options.fingerprint or _confirmed(*place, clock),)
     trust = Trust(ca_file=options.ca_file, fingerprints=pins)
     return by_token(place, token, lambda: secret.resolve(Path.cwd()), trust, clock)
-
-
-_WAYS = {"this node": _on_this_node, "SSH": _over_ssh, "the API": _by_token}
 
 
 def _may_ask() -> bool:

@@ -144,7 +144,7 @@ class PipedShell(Ssh):
     """What reads the commands there."""
 
     def __init__(self, who: str, way: Way, clock: Clock) -> None:
-        self._who, self._way, self._clock = who, way, clock
+        self.who, self._way, self._clock = who, way, clock
         self._idle: list[_Session] = []
         self._failure: SiteError | None = None
         # on a simulated site a thread may only wait on the clock, so it opens another shell instead
@@ -161,7 +161,7 @@ class PipedShell(Ssh):
     ) -> CommandResult:
         """Run the command as ``Ssh.run`` does. The time of a login, or of waiting for its turn, doesn't count."""
         if acts or input:
-            raise SiteError(f"{self._who}: this access only reads, so it doesn't run `{command[:80]}`")
+            raise SiteError(f"{self.who}: this access only reads, so it doesn't run `{command[:80]}`")
         return self.started(("sh", "-c", command), seconds_left(deadline))
 
     def started(self, words: Sequence[str], seconds: float = READ) -> CommandResult:
@@ -194,7 +194,7 @@ class PipedShell(Ssh):
             return self._idle.pop()
         if self._failure is None:
             try:
-                return _opened(self._who, self._way.words(self.program), self._clock, OPENING, self.greeting)
+                return _opened(self.who, self._way.words(self.program), self._clock, OPENING, self.greeting)
             except SiteError as error:
                 self._failure = error
         raise self._failure

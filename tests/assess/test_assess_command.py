@@ -165,6 +165,22 @@ def test_a_cluster_without_ha_has_no_failure() -> None:
 
 
 @pytest.mark.slow
+def test_an_inventory_adds_objectives_and_levels() -> None:
+    """No guest can be back in a minute. Its rooms, BMCs and missing runbook alarm nobody."""
+    blocks = {
+        "objectives": {"tiers": {"gold": {"rto": "1 min"}, "silver": {"rto": "1 h"}}},
+        "levels": {"softdog": {"level": "fail", "reason": "our policy"}},
+    }
+    with played(blocks) as site:
+        result = site.by_inventory()
+    assert (codes(result, "fail"), result.checked.untold) == ({"softdog"}, {})
+    assert len(result.checked.needs["bmc"]) == 2
+    assert result.missed_objectives
+    for form in ("\n".join(text.page(result, 200)), page(result)):
+        assert all(said in form for said in (*result.missed_objectives, result.track_record))
+
+
+@pytest.mark.slow
 def test_the_command_reads_a_site_in_real_time(
     tmp_path: Path, capsys: Capture, monkeypatch: pytest.MonkeyPatch
 ) -> None:

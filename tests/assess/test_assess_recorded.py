@@ -104,7 +104,7 @@ def test_what_a_real_pvesh_printed_is_understood(monkeypatch: pytest.MonkeyPatch
     clock.began = manager["timestamp"] * SECOND - clock.now().mono
 
     def started(shell: PipedShell, words: list[str], seconds: float) -> CommandResult:
-        asked = f"{shell._who[:4]}: {' '.join([words[2], *words[5:]])}"
+        asked = f"{shell.who[:4]}: {' '.join([words[2], *words[5:]])}"
         if asked not in printed:
             raise Unreachable("not recorded")
         status, out, err = printed[asked]
