@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from pytest_pveha.assess.interlock_rules import interlock_rules
 from pytest_pveha.assess.subject import Subject, observer_of
-from pytest_pveha.errors import AuthRefused
+from pytest_pveha.errors import AuthRefused, SiteError
+from pytest_pveha.handles.migration import known_by_file, refusals
+from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.condition import ask
 from pytest_pveha.readiness import backups, ceph, migration, organisation, outage, quiet, storage
 from pytest_pveha.readiness.bmcs import bmcs_respond
@@ -115,10 +118,23 @@ def _askable(subject: Subject, checked: Checked) -> Iterator[Check]:
 
 def _refused_logins(subject: Subject) -> Iterator[Finding]:
     """Yield what the check of migrations can't: a node that refuses the first one is also closed to us."""
-    first = subject.site.nodes.names[0]
-    for name, login in subject.logins.items():
-        if isinstance(login, AuthRefused) and name != first and not subject.declared:
-            yield migration.ways.code("", str(login))
+    site = subject.site
+    first, *others = site.nodes
+    closed = {node.name: login for node in others if isinstance(login := subject.logins.get(node.name), AuthRefused)}
+    if subject.declared or not closed:
+        return
+    said = [str(login) for login in closed.values()]
+    with suppress(SiteError):  # what the first node saw stands without the others
+        addresses = site.cluster.addresses()
+        # /etc/pve is the same on all nodes, so the first one can look for the keys of a closed one
+        ways = {
+            name: (addresses.get(name, name), known_by_file(Node(name, first.ssh, None, site.clock, ())))
+            for name in closed
+        }
+        for node in others:
+            if isinstance(subject.logins[node.name], str):
+                said += [f"{node.name} to {name}: {why}" for name, why in refusals(node, ways).items() if why]
+    yield migration.ways.code("", "; ".join(said))
 
 
 def _sorted_in(subject: Subject, check: Check, checked: Checked) -> list[Finding]:

@@ -78,10 +78,8 @@ def status_line(result: Assessment) -> str:
         "unanswered": _untold(result),
     }
     failures = [problem[0].headline for problem in result.problems("fail")]
-    warnings, untold = (
-        [*result.missed_objectives, *(one.headline for one in result.checked.findings)],
-        result.checked.untold,
-    )
+    warnings = [*result.missed_objectives, *(one.headline for one in result.checked.findings)]
+    untold = result.checked.untold
     others = [*untold, *warnings] if result.verdict == "unknown" else [*warnings, *untold]
     worst = "".join(f"; {short(text)}" for text in [*failures, *others][:1])
     line = f"HA {_STATES[result.verdict]} - {result.cluster}{' (simulated)' * result.simulated}: {tally(result)}{worst}"
