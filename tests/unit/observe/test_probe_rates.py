@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+import socket
 from collections import defaultdict
 from itertools import pairwise
+from typing import Any
 
 import pytest
 from fake_site import ManualClock
 from hypothesis import given
 from hypothesis import strategies as st
 
+from pytest_pveha.clock import LiveClock
 from pytest_pveha.observe.watchers import sampler
 from pytest_pveha.observe.watchers.probe_rates import BUDGET, rates
 from pytest_pveha.observe.watchers.sampler import FAST, PROBE_TIMEOUT, PortTarget, Sampler
+from pytest_pveha.observe.watchers.sampler_process import SamplerProcess
 
 
 def ports(guests: int) -> dict[str, int]:
@@ -63,3 +67,20 @@ def test_the_sampler_keeps_the_rates_evenly_and_no_change_leaves_a_gap(monkeypat
     assert set(play(range(33, 50))) == {150 + 50}
     assert len(asked) == 1000
     assert max(later - earlier for ticks in asked.values() for earlier, later in pairwise(ticks)) == 10
+
+
+def test_the_sampler_of_a_real_site_gets_the_rates() -> None:
+    lines: list[tuple[str, dict[str, Any]]] = []
+    asking, clock = SamplerProcess(lambda *line: lines.append(line)), LiveClock()
+    with socket.create_server(("127.0.0.1", 0)) as guest:
+        try:
+            asking.ration({"vm:1": 10, "vm:2": 1})
+            asking.fast()
+            asking.watch([PortTarget(sid, sid, *guest.getsockname()) for sid in ("vm:1", "vm:2")])
+            deadline = clock.deadline(60)
+            while asking.good_since("vm:2") is None and not deadline.expired():
+                clock.sleep(0.1)
+        finally:
+            asking.stop()
+    asked = {data["subject"]: data["count"] for kind, data in lines if kind == "samples"}
+    assert asked["vm:1"] >= 10 * asked["vm:2"] > 0  # the slow one has the tenth tick of each second
