@@ -17,14 +17,12 @@ from pytest_pveha.observe.ceph_prediction import ASSUMED_RATE, CephMap, Predicti
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
 
-WINDOW = 1800.0
-"""We wait for the end of a rebuild that should take at most so many seconds."""
+WINDOW, PATIENCE = 600.0, 1800.0
+"""We wait for the end of a rebuild that should take at most ``WINDOW`` seconds, and give it ``PATIENCE``: the rate of
+the prediction is only assumed."""
 
 WATCHED = 60.0
 """Seconds for which a longer rebuild is watched. Ceph needs as long again to move the copies back."""
-
-LATE = 2.0
-"""How many times as long as foretold it may take: the rate is believed, and copies wait for each other's OSDs."""
 
 SLACK = 120.0
 """Seconds that mons may take beyond their interval to mark an OSD out: they look every few seconds."""
@@ -87,7 +85,7 @@ class Outlook:
     @property
     def mended_within(self) -> str:
         """By then it is as far as can be waited for."""
-        return f"{(WATCHED if self._too_long else max(WINDOW, LATE * self.told.seconds())) + SLACK:.0f} s"
+        return f"{(WATCHED if self._too_long else PATIENCE) + SLACK:.0f} s"
 
     def given_up(self, osd: OsdDaemon) -> Condition:
         """The mons have marked it out by themselves; where they leave in what is lost, all is as foretold still."""
