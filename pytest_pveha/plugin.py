@@ -22,6 +22,7 @@ MARKERS = (
     "readiness: only looks at the site, and breaks nothing",
     "roles(*names): the roles that the victim plays; the test runs once for each",
     "needs(**what): what the site must have for the test to apply",
+    "repeats(*tests): these tests inject the same faults, so small scopes leave the test out if all of them run",
 )
 
 _SETTINGS = ("pytest.toml", ".pytest.toml", "pytest.ini", ".pytest.ini", "pyproject.toml", "tox.ini", "setup.cfg")

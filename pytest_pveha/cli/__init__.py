@@ -54,10 +54,10 @@ NOBODY_READS = 141
 """The shell's status for a process that SIGPIPE ended."""
 
 _GROUPS = {
-    "every day": (assess, init, check, plan, run, verify),
+    "every day": (assess, init, check, plan, run),
     "learn": (demo, list_all, explain),
     "around a run": (approve, stop, answer, heal, lease),
-    "evidence": (report, compare, judge, timestamp),
+    "evidence": (verify, report, compare, judge, timestamp),
     "many sites": (status, due, readiness, metrics),
     "rehearse and extend": (simulate, sim, soak, schema),
 }

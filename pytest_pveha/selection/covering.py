@@ -17,34 +17,19 @@ POWER = frozenset({"power-cut", "power-cut-by-peer"})
 EVENT = "power_loss"
 """The event that hits the nodes that no other test takes the power from."""
 
-PHYSICAL, POWER_LOSS = "test_physical_power_cut", "test_power_loss_of_one_node"
-"""The first repeats the second where no node has a BMC, because that then cuts mains power too."""
-
-REPEATS = {
-    "test_rolling_reboot": {
-        f"{test}[{role}]"
-        for test in ("test_clean_reboot", "test_maintenance_on_and_off")
-        for role in ("other-1", "crm-master")
-    },
-    "test_killed_daemon_resets_its_node[other-1-pve-ha-lrm]": {
-        "test_killed_daemon_resets_its_node[other-1-watchdog-mux]",
-    },
-    # the LRM of a minority stops feeding its watchdog, too
-    "test_starved_lrm_resets_its_node[other-1]": {
-        "test_hang_of_one_node[other-1]",
-        "test_minority_stops_before_majority_starts[other-1]",
-    },
-}
-"""Test → the tests that together inject the same faults in the same roles."""
-
 
 def repeated(tests: Sequence[SuiteTest]) -> list[SuiteTest]:
-    """Return the selected tests whose faults other selected tests inject in every role."""
-    named = [(test, test.id.rpartition("::")[2]) for test in tests]
-    names = {name for _, name in named}
-    by_mains = (name for test, name in named if name.startswith(POWER_LOSS) and _cuts_only_mains(test))
-    repeats = REPEATS | {name.replace(POWER_LOSS, PHYSICAL): {name} for name in by_mains}
-    return [test for test, name in named if name in repeats and repeats[name] <= names]
+    """Return the tests whose marker ``repeats`` names only selected tests.
+
+    On this site, one of those must inject no other faults than the test itself: a power loss may use a BMC, or cut
+    mains power.
+    """
+    selected = {test.id.rpartition("::")[2]: _faults(test) for test in tests}
+    return [
+        test
+        for test in tests
+        if test.repeats <= selected.keys() and any(selected[name] <= _faults(test) for name in test.repeats)
+    ]
 
 
 def surplus(tests: Sequence[SuiteTest], nodes: int) -> list[SuiteTest]:
@@ -68,9 +53,9 @@ def _judges_event(test: SuiteTest) -> bool:
     return EVENT in test.fixtures
 
 
-def _cuts_only_mains(test: SuiteTest) -> bool:
-    return test.declared is not None and {*test.declared.breaks} <= {"mains-cut", "cord-pulled"}
+def _faults(test: SuiteTest) -> set[str]:
+    return set() if test.declared is None else {*test.declared.breaks}
 
 
 def _cuts_power(test: SuiteTest) -> bool:
-    return test.declared is not None and bool(POWER & {*test.declared.breaks})
+    return bool(POWER & _faults(test))

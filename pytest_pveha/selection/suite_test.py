@@ -100,6 +100,13 @@ class SuiteTest:
         return max((int(mark.kwargs.get("losses", 0)) for mark in self.item.iter_markers("needs")), default=0)
 
     @cached_property
+    def repeats(self) -> frozenset[str]:
+        """The names of the tests that together inject this test's faults, by the mark ``repeats``."""
+        victim = str(self.params.get("victim", ""))
+        names = (name for mark in self.item.iter_markers("repeats") for name in mark.args)
+        return frozenset(str(name).replace("{victim}", victim) for name in names)
+
+    @cached_property
     def event(self) -> str | None:
         """The id of the event that the test judges; None if it judges none."""
         kind = self._kind_of_event

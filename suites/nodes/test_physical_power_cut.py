@@ -17,6 +17,7 @@ from pytest_pveha.observe import ha, placement
 @pytest.mark.destructive(blast="one node and its guests", expected="7 min 30 s", breaks=("mains-cut", "cord-pulled"))
 @pytest.mark.roles("other", "crm-master")
 @pytest.mark.needs(losses=1, mains=True)
+@pytest.mark.repeats("test_power_loss_of_one_node[{victim}]")
 def test_physical_power_cut(victim, residents, nodes, guests, faults, run, objectives):
     """When a node and its BMC lose mains power, its HA guests respond again elsewhere within their RTO."""
     run.watch(guests, nodes)

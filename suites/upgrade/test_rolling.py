@@ -10,6 +10,8 @@ from pytest_pveha.observe import ha, upkeep
     blast="every node in turn, its guests moved away first", expected="18 min", breaks=("maintenance", "clean-reboot")
 )
 @pytest.mark.needs(losses=1)
+@pytest.mark.repeats("test_clean_reboot[other-1]", "test_maintenance_on_and_off[other-1]")
+@pytest.mark.repeats("test_clean_reboot[crm-master]", "test_maintenance_on_and_off[crm-master]")
 def test_rolling_reboot(nodes, guests, faults, run, objectives):
     """During a rolling update each node is emptied and rebooted in turn, and no guest fails."""
 

@@ -71,4 +71,4 @@ def test_a_level_that_cannot_be_changed_is_refused_with_its_line(code: str, told
 
 
 def test_help_begins_with_the_everyday_commands() -> None:
-    assert re.findall(r"^  (\w+)  ", cli.parser().format_help(), re.M)[:5] == ["init", "check", "plan", "run", "verify"]
+    assert re.findall(r"^  (\w+)  ", cli.parser().format_help(), re.M)[:5] == ["assess", "init", "check", "plan", "run"]

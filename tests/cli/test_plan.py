@@ -15,6 +15,7 @@ from ruamel.yaml import YAML
 
 from pytest_pveha.evidence import sshsig
 from pytest_pveha.run.plan import canonical, digest
+from pytest_pveha.sim.defects import DEFECTS
 
 SUITES = str(ROOT / "suites" / "nodes" / "test_power_loss.py")
 ONE = "test_power_loss_of_one_node[other-1]"
@@ -239,3 +240,11 @@ def test_a_key_that_cannot_sign(project: Shell) -> None:
     assert done.code == 4
     assert "others can read it" in done.err
     assert not (project.place / "plan.json.approval").exists()
+
+
+def test_no_planted_defect_needs_a_test_that_the_default_scope_leaves_out(shell: Shell) -> None:
+    inventory = ROOT / "inventories" / "sim-hyperconverged.yml"
+    shell.pveha("plan", inventory, "--no-connect", "--json", "plan.json", "--", "-m", "repeats")
+    left_out = {test["id"] for test in json.loads((shell.place / "plan.json").read_text())["tests"]}
+    assert "suites/upgrade/test_rolling.py::test_rolling_reboot" in left_out
+    assert [name for name, defect in DEFECTS.items() if {one.test for one in defect.catches} <= left_out] == []

@@ -182,7 +182,7 @@ def test_an_update_compares_the_site_with_the_record(
     written = by_id(data_of(inventory.with_name("my-site.as-written.yml")))
     del written["evidence"]  # not read from the site
     now = SimpleNamespace(draft=Draft(written), simulator=found["simulator"])
-    monkeypatch.setattr("pytest_pveha.describe.describe.describe", lambda *given: now)
+    monkeypatch.setattr("pytest_pveha.describe.describe.describe", lambda *given, **how: now)
     options = argparse.Namespace(forwards=inventory.with_name("forwards"), fingerprint=None, write=False)
     assert update(inventory, options) == UNCHANGED, capsys.readouterr().out
     now.draft.put("guests", "vm:101", "name", value="shop")

@@ -15,6 +15,8 @@ GIVEN_UP: dict[str, str] = {
     "hooks": "a module of the package, which architecture.md named",
     "verdict/tests[].repaired/required was True and is False": "every verdict still has it, but those of 24db915 don't",
     "destroy-unreferenced-disks": "a parameter of Proxmox VE that we sent, and no user gave",
+    "CARD": "a placeholder in the description of a command",
+    "along": "a word in an example's docstring",
     "purge": "a parameter of Proxmox VE that we sent, and no user gave",
 }
 """A name that is gone on purpose, as the message has it → why no user misses it."""

@@ -449,7 +449,7 @@ def migration_stalls_a_bystander(site: Site) -> None:
 @defect(
     "guests lose their last twenty seconds of acknowledged writes when a watchdog resets their node",
     "a RAID controller without a battery caches them",
-    caught_by="suites/nodes/test_hang.py::test_hang_of_one_node[other-1]",
+    caught_by="suites/nodes/test_watchdog.py::test_killed_daemon_resets_its_node[other-1-watchdog-mux]",
     verdict="rejected",
     finds="forgotten_writes",
     long=True,

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 import pytest
-from fake_site import EPOCH, NOW, ManualClock, fake_node, fake_observer, manager, methods, state
+from fake_site import EPOCH, NOW, ManualClock, fake_node, fake_observer, manager, methods, printed, state
 
 from pytest_pveha.clock import SECOND, Decided
 from pytest_pveha.errors import PreflightRefused, ProtocolError, Unreachable
@@ -22,6 +22,7 @@ from pytest_pveha.handles.cluster import Lrm, Manager
 from pytest_pveha.handles.node import BmcIdentity, Node, uptime_of
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.wire.bmc import NodeCommands, PowerReading
+from pytest_pveha.wire.ssh import CommandResult
 
 IDENTITY = "journalctl -b -o cat --no-pager -u watchdog-mux"
 
@@ -80,8 +81,13 @@ class Victim:
             watchdog_has_clients=lambda: self.clients,
             pids=frozenset({640, 990}),
             boot_id="a",
+            run_each=lambda lines: [self.result(*line.split()[2:]) for line in lines],
             **methods(self, "command", "act"),
         )
+
+    def result(self, *words: str) -> CommandResult:
+        line = " ".join(words)
+        return printed(self.says[line]) if line in self.says else printed(status=1)
 
     def command(self, *words: str) -> str:
         line = " ".join(words)

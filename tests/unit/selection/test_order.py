@@ -11,10 +11,9 @@ from pytest_pveha.history import History
 from pytest_pveha.judge.coverage import Cell, Proof
 from pytest_pveha.planning.preview import seconds_of
 from pytest_pveha.scenario.destructive_marker import Declared
-from pytest_pveha.selection.covering import REPEATS, repeated, surplus
+from pytest_pveha.selection.covering import repeated, surplus
 from pytest_pveha.selection.order import Risk, in_order, nights, restore_unproven, risk, safer_failure
 from pytest_pveha.selection.suite_test import SuiteTest
-from pytest_pveha.sim.defects import DEFECTS
 
 
 def breaking(name: str, *breaks: str, event: str | None = None, victim: str = "", **more: Any) -> SuiteTest:
@@ -130,13 +129,16 @@ def test_each_node_loses_power_once() -> None:
     assert surplus([*losses[:4], after_the_master], 5) == []
 
 
-@pytest.mark.parametrize("name", REPEATS)
-def test_a_repetition_is_left_out_only_if_all_that_it_repeats_is_selected(name: str) -> None:
-    test, *others = (breaking(f"suites/some.py::{one}", "power-cut") for one in (name, *sorted(REPEATS[name])))
-    assert repeated([test, *others]) == [test]
-    assert repeated([test, *others[1:]]) == []
+def test_a_repetition_is_left_out_only_if_all_that_it_repeats_is_selected() -> None:
+    def named(name: str, *breaks: str, repeats: tuple[str, ...] = ()) -> SuiteTest:
+        test = breaking(f"suites/some.py::{name}", *breaks)
+        test.repeats = frozenset(repeats)
+        return test
 
-
-def test_no_planted_defect_needs_a_test_that_the_default_scope_leaves_out() -> None:
-    catching = {name: {one.test.rpartition("::")[2] for one in defect.catches} for name, defect in DEFECTS.items()}
-    assert [name for name, tests in catching.items() if tests <= REPEATS.keys()] == []
+    rolling = named("rolling", "maintenance", "clean-reboot", repeats=("reboot", "drain"))
+    reboot, drain = named("reboot", "clean-reboot"), named("drain", "maintenance")
+    assert repeated([rolling, reboot, drain]) == [rolling]
+    assert repeated([rolling, reboot]) == []
+    physical = named("physical", "mains-cut", "cord-pulled", repeats=("loss",))
+    assert repeated([physical, named("loss", "mains-cut")]) == [physical]
+    assert repeated([physical, named("loss", "mains-cut", "power-cut")]) == []
