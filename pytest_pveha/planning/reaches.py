@@ -49,7 +49,8 @@ def _node_losses(test: SuiteTest, kinds: set[str], targets: Sequence[str], scene
             (f"/nodes/{node}", "Sys.PowerMgmt") for node in nodes if kinds <= {*_SHUTDOWNS, Maintenance.kind}
         )
         cut = QuorumLoss(intended=quorum, splits=Partition.kind in kinds or kinds == {Isolation.kind})
-        return Reach(frozenset(nodes), quorum=cut, act=Act(privileges=asked))
+        guests = GuestLoss(moved_by_operator=test.by_operator)
+        return Reach(frozenset(nodes), quorum=cut, guests=guests, act=Act(privileges=asked))
 
     side = str(test.params.get("minority") or "")
     if {"room", "feed"} & test.params.keys() or "+" in side or side.startswith("others-"):

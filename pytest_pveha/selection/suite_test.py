@@ -99,6 +99,11 @@ class SuiteTest:
         """How many nodes the site must survive losing at the same time, by the mark ``needs``."""
         return max((int(mark.kwargs.get("losses", 0)) for mark in self.item.iter_markers("needs")), default=0)
 
+    @property
+    def by_operator(self) -> bool:
+        """Whether an operator moves the guests instead of HA, by the mark ``needs``."""
+        return any(mark.kwargs.get("manual_failover") for mark in self.item.iter_markers("needs"))
+
     @cached_property
     def repeats(self) -> frozenset[str]:
         """The names of the tests that together inject this test's faults, by the mark ``repeats``."""

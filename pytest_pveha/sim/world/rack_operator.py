@@ -13,8 +13,8 @@ if TYPE_CHECKING:
 Types = Callable[[tuple[str, ...], Mapping[str, str]], None]
 """Types the words as a command line, in that environment."""
 
-_PULL = re.compile(r"pull ALL power cords of (\S+) now")
-_PLUG = re.compile(r"put ALL (?:its )?power cords(?: of (\S+))? in again")
+_PULL = re.compile(r"pull ALL power cables of (\S+) now")
+_PLUG = re.compile(r"put ALL (?:its )?power cables(?: of (\S+))? in again")
 _RESET = re.compile(r"press the reset button of (\S+)")
 _TAKE_OFF = re.compile(r"take switch (.+?) off the network now")
 _PUT_BACK = re.compile(r"put switch (.+?) back on the network")
