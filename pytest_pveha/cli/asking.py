@@ -31,7 +31,7 @@ from pytest_pveha.readiness.silent import each_node_asked
 from pytest_pveha.record.healer import waited_for
 from pytest_pveha.record.lease import Lease
 from pytest_pveha.record.open_runs import open_runs
-from pytest_pveha.run.folder import declared_key
+from pytest_pveha.run.evidence import declared_key
 from pytest_pveha.run.gate import Gate
 from pytest_pveha.run.read_only import visited
 

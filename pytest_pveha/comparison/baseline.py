@@ -18,7 +18,9 @@ _PIN: Final = "baseline"
 """The file beside the run folders that names the pinned one."""
 
 
-def choose(site: Path, entries: Sequence[Entry], wanted: str | None, *, destructive: bool = False) -> Entry | None:
+def choose(
+    site: Path, entries: Sequence[Entry], wanted: str | None, *, destructive: bool = False, watched: bool = False
+) -> Entry | None:
     """Return the run to compare with; None if there is none.
 
     Args:
@@ -27,17 +29,20 @@ def choose(site: Path, entries: Sequence[Entry], wanted: str | None, *, destruct
         wanted: ``none``, ``last-accepted``, a run's id, or the name or path of its folder. By default the pinned run,
             or else the last accepted one.
         destructive: whether the run injects faults. The last accepted run must then have proven one.
+        watched: whether the run watches an update. Its default is the last update, whatever its verdict and the pin.
 
     Raises:
         UsageError: there is no such run, or its folder was changed.
     """
     if wanted == NONE:
         return None
+    alike = [entry for entry in entries if entry.samples and entry.watched == watched]
+    if wanted is None and watched:
+        return alike[-1] if alike else None
     if wanted is None:
         wanted = pinned(site) or LAST_ACCEPTED
     if wanted == LAST_ACCEPTED:
-        alike = [entry for entry in entries if entry.samples and (entry.proofs or not destructive)]
-        return next((entry for entry in reversed(alike) if entry.is_accepted), None)
+        return next((one for one in reversed(alike) if one.is_accepted and (one.proofs or not destructive)), None)
     name = Path(wanted).name
     for entry in entries:
         if name in (entry.folder, entry.past.run):
@@ -48,7 +53,8 @@ def choose(site: Path, entries: Sequence[Entry], wanted: str | None, *, destruct
 
 def up_to(baseline: Entry, entries: Sequence[Entry]) -> list[Entry]:
     """Return the runs whose samples show the usual range: the baseline, and the accepted runs before it."""
-    return [entry for entry in entries if entry.folder < baseline.folder and entry.is_accepted] + [baseline]
+    alike = [entry for entry in entries if entry.watched == baseline.watched]
+    return [entry for entry in alike if entry.folder < baseline.folder and entry.is_accepted] + [baseline]
 
 
 def pinned(site: Path) -> str:

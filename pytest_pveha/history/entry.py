@@ -14,6 +14,7 @@ from pytest_pveha.judge.coverage import Cell, Proof, proofs
 from pytest_pveha.judge.records import Facts, dicts, gather, integer, mapping, text
 from pytest_pveha.record.journal import Line, of_kind
 from pytest_pveha.record.kinds import EventLine, Note, TestClose
+from pytest_pveha.terms.updates import WATCH
 from pytest_pveha.terms.verdicts import GATE, UNCOUNTED
 
 _STEP = re.compile(r"(?:-|(?<=\[))step-\d+(?=\]$)")
@@ -70,6 +71,8 @@ class Entry:
     """False for a killed run, which has only its journal."""
     forecasts: tuple[bool, ...] = ()
     """For each forecast that the run could check, whether it held."""
+    watched: bool = False
+    """Whether the run only watched an update."""
 
     @property
     def is_accepted(self) -> bool:
@@ -94,6 +97,7 @@ class Entry:
             "tried": list(self.tried),
             "sealed": self.sealed,
             "forecasts": list(self.forecasts),
+            "watched": self.watched,
         }
 
     @classmethod
@@ -124,6 +128,7 @@ class Entry:
             tried=tuple(content["tried"]),
             sealed=content["sealed"],
             forecasts=tuple(content.get("forecasts", ())),
+            watched=content.get("watched", False),
         )
 
 
@@ -166,6 +171,7 @@ def entry(folder: str, lines: list[Line], verdict: Mapping[str, Any]) -> Entry:
         software=software_of(opened.to_json()),
         tried=_tried(lines),
         forecasts=_forecasts(facts, dicts(verdict.get("tests"))),
+        watched=opened.scope == WATCH,
     )
 
 
