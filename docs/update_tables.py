@@ -25,16 +25,18 @@ REFERENCE = Path(__file__).parent / "reference"
 CATALOGUE = REFERENCE / "catalogue.md"
 PAGES = (REFERENCE / "inventory.md", REFERENCE / "simulator.md")
 ROW = re.compile(r"^\| `([\w.]+)` \| (.*?) \| (.*?) ?\| (.*?) ?\|$")
+REPEATED = ("switches.operator", "services.probes")
+"""They have the keys of a node's operator, and of a guest's probes."""
 
 
 def fields(model: type[BaseModel], path: str = "") -> Iterator[tuple[str, FieldInfo]]:
-    """Yield each key of the inventory as ``nodes.bmc.port``; a switch's operator has the keys of a node's."""
+    """Yield each key of the inventory as ``nodes.bmc.port``; not those of blocks that repeat another one."""
     keys = model.all_fields() if issubclass(model, Driver) else model.model_fields
     for name, field in keys.items():
         inner, _ = inner_type(field.annotation)
         if path:
             yield f"{path}{name}", field
-        if isinstance(inner, type) and issubclass(inner, BaseModel) and f"{path}{name}" != "switches.operator":
+        if isinstance(inner, type) and issubclass(inner, BaseModel) and f"{path}{name}" not in REPEATED:
             yield from fields(inner, f"{path}{name}.")
 
 

@@ -135,6 +135,7 @@ guests:
     preferred_node: pve2
     probes:
       - tcp: {host: 192.0.2.102, port: 5432}
+      - command: {run: [pg_isready, --host, 192.0.2.102]}   # a program on this machine asks the database
       - agent: true                       # the QEMU guest agent, through the API
   - id: "ct:103"
     name: wiki
@@ -150,6 +151,16 @@ guests:
     probes:
       - tcp: {host: 192.0.2.104, port: 80}
       - agent: true
+  - {id: "vm:111", name: fw1, tier: gold, ha: false, probes: [{tcp: {host: 192.0.2.111, port: 443}}]}
+  - {id: "vm:112", name: fw2, tier: gold, ha: false, probes: [{tcp: {host: 192.0.2.112, port: 443}}]}
+
+# What several guests provide at one address. Every fault measures its downtime.
+services:
+  firewall:
+    members: ["vm:111", "vm:112"]
+    probes:
+      - tcp: {host: 192.0.2.110, port: 443}
+    rto: 10 s
 
 # ---------------------------------------------------------------------------------------------------- the objectives
 # A measurement is accepted only if its whole error bar meets these; across the line it is inconclusive.

@@ -138,7 +138,7 @@ def assess_inventory(inventory: InventoryFile, reports: Path, tell: Tell) -> Ass
         simulated=inventory.simulated,
         tell=lambda done, of: tell(f"reading earlier runs: {done} of {of}"),
     )
-    rto = {guest.id: model.objectives.tier(guest.tier, "power_loss_of_one_node").rto for guest in model.guests}
+    rto = {guest.id: model.objectives.tier(guest.tier, "power_loss_of_one_node").rto for guest in model.ha_guests}
     tell(f"reading {model.cluster.name}")
     with visited(inventory) as site, declared(inventory, site, past.ended) as subject:
         checked = check_all(subject, tell)

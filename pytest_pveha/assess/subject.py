@@ -67,7 +67,8 @@ def declared(inventory: InventoryFile, site: Site, tested: float) -> Iterator[Su
             f"{inventory.model.cluster.name}; correct cluster.api.endpoints"
         )
     # an agent's ping is a POST
-    observer = observer_of(replace(site, guests=Guests(replace(guest, agent=False) for guest in site.guests)), tested)
+    with_ha, others = (Guests(replace(one, agent=False) for one in some) for some in (site.guests, site.without_ha))
+    observer = observer_of(replace(site, guests=with_ha, without_ha=others), tested)
     with each_node_asked(observer) as logins:
         yield Subject(observer, inventory, declared=True, logins=logins)
 

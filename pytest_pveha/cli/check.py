@@ -49,6 +49,8 @@ def run(options: argparse.Namespace) -> int:
     row("nodes", ", ".join(model.nodes))
     row("node_digest", node_digest(list(model.nodes)))
     row("guests", ", ".join(guest.id for guest in model.guests) or "none")
+    if model.services:
+        row("services", ", ".join(model.services))
     row("consent", consent(site))
     for warning in warnings(site):
         row("warning", warning)

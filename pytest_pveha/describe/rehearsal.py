@@ -48,6 +48,7 @@ def rehearsal(written: Mapping[str, Any], simulator: Mapping[str, Any] | None) -
         "switches": {name: _operated(switch) for name, switch in written.get("switches", {}).items()},
         "networks": {name: _network(name, network) for name, network in written.get("networks", {}).items()},
         "guests": {sid: _guest(guest) for sid, guest in written.get("guests", {}).items()},
+        "services": {name: _guest(service) for name, service in written.get("services", {}).items()},
         **{name: written[name] for name in _KEPT if name in written},
         "backup": _backup(written.get("backup", {}), block),
         "consent": _without(written.get("consent", {}), "approval"),
@@ -93,14 +94,16 @@ def _network(name: str, network: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _guest(guest: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the guest with those of its probes that the simulator answers, at its own addresses."""
+    """Return the guest or service with those of its probes that the simulator answers, at its own addresses."""
     copy = _without(guest, "probes")
     probes: list[dict[str, Any]] = []
     for probe in guest.get("probes", ()):
         if "tcp" in probe:
-            probes.append({"tcp": {"port": probe["tcp"]["port"]}})
+            probes.append({"tcp": _without(probe["tcp"], "host")})
         elif "http" in probe:
             probes.append({"http": {**probe["http"], "url": "http://127.0.0.1/"}})
+        elif "command" in probe:  # the simulator would ask a page anyway, and its words may name the real site
+            probes.append({"http": {**_without(probe["command"], "run", "expect"), "url": "http://127.0.0.1/"}})
         elif "icmp" not in probe:
             probes.append(dict(probe))
     return {**copy, "probes": probes} if probes else copy

@@ -304,8 +304,8 @@ def _started_there(observer: Observer, sid: str, node: str) -> None:
 
 
 def _answers(observer: Observer, sid: str, places: tuple[tuple[str, int], ...]) -> None:
-    """Raise PreflightRefused unless the guest answers at all places, and has one: they show the fault's effect."""
-    if not places:
+    """Raise PreflightRefused unless the guest answers at all places, and has a probe that shows the effect."""
+    if not places and not any(guest.sid == sid and guest.served_slowly for guest in observer.site.guests):
         raise PreflightRefused(f"{sid} has no probe in the inventory that could see it go; add guests.probes")
     if silent := set(places) - set(answering(observer.site.clock, places)):
         raise PreflightRefused(f"{sid} does not respond at {_listed(silent)} now, so nothing was broken")

@@ -1,16 +1,19 @@
-"""A guest's application as its users reach it: a web page, or a host that answers pings."""
+"""A guest's application as its users reach it: a web page, a client program, or a host that answers pings."""
 
 from __future__ import annotations
 
 import re
+import threading
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import KW_ONLY, dataclass, field
+from pathlib import Path
 
 from pytest_pveha.clock import READ, Clock, Deadline
 from pytest_pveha.errors import ProtocolError, SiteError, TimedOut, Unreachable
 from pytest_pveha.handles.port_probe import OURS
 from pytest_pveha.wire.name_lookup import known
 from pytest_pveha.wire.ping import pinged
+from pytest_pveha.wire.probe_command import run_until
 from pytest_pveha.wire.tcp import reason
 from pytest_pveha.wire.web_page import WebPage, get_page, server
 
@@ -23,6 +26,13 @@ class Page:
     expect: int
     moved: Mapping[str, str] = field(default_factory=dict, compare=False, repr=False)
     """Its guest's ``moved``."""
+    _: KW_ONLY
+    contains: str = ""
+    """Text that it contains while its application works."""
+    timeout: float | None = None
+    """Seconds that it may take, if the inventory says so."""
+    every: float = 2.0
+    """Seconds between two questions."""
 
     def __str__(self) -> str:
         """Return the URL for messages: without parameters, query and fragment, which may hold a token."""
@@ -36,6 +46,13 @@ class Page:
     def status(self, clock: Clock, deadline: Deadline | None = None) -> int:
         """Return the page's present HTTP status. Raises what ``get`` does."""
         return self.get(clock, deadline, with_body=False).status
+
+    def trouble(self, clock: Clock, deadline: Deadline) -> str:
+        """Return how the page differs now from that of a working application, or nothing. Raises what ``get`` does."""
+        page = self.get(clock, deadline, with_body=bool(self.contains))
+        if page.status != self.expect:
+            return f"HTTP {page.status}"
+        return "" if self.contains.encode() in page.body else "the page lacks the expected text"
 
     def get(self, clock: Clock, deadline: Deadline | None = None, *, with_body: bool = True) -> WebPage:
         """Return the page as it is now.
@@ -56,6 +73,53 @@ class Page:
             if error.errno in OURS:
                 raise SiteError(f"this machine: {reason(error)}") from None
             raise Unreachable(reason(error)) from None
+
+
+NOT_RUN = (126, 127)
+"""The exit statuses of a shell, ``env`` or ``timeout`` that can't start a program (POSIX)."""
+
+
+@dataclass(frozen=True, slots=True)
+class Client:
+    """A program on this machine that asks an application, and tells by its exit status whether that works."""
+
+    words: tuple[str, ...] = field(repr=False)
+    folder: Path
+    _: KW_ONLY
+    expect: tuple[int, ...] = (0,)
+    contains: str = ""
+    timeout: float = 3.0
+    every: float = 1.0
+    _running: threading.Lock = field(default_factory=threading.Lock, compare=False, repr=False)
+    _next: threading.Lock = field(default_factory=threading.Lock, compare=False, repr=False)
+    """Held by the caller whose turn is next, so that one who calls without a pause can't keep it waiting."""
+
+    def trouble(self, clock: Clock) -> str:
+        """Run the program, after any call that is under way. Return why the application doesn't work, or nothing.
+
+        The text never has the program's arguments or output, which may hold secrets.
+
+        Raises:
+            SiteError: the program couldn't ask.
+        """
+        program = Path(self.words[0]).name
+        with self._next:
+            self._running.acquire()
+        try:
+            ended = run_until(self.words, self.folder, clock.deadline(self.timeout))
+        except OSError as error:
+            raise SiteError(f"{program} can't be run on this machine ({reason(error)})") from None
+        finally:
+            self._running.release()
+        if ended.status is None:
+            return f"{program} didn't end within {self.timeout:g} s"
+        if ended.status < 0:
+            raise SiteError(f"{program} was ended by signal {-ended.status} on this machine")
+        if ended.status in NOT_RUN:
+            raise SiteError(f"{program} ended with status {ended.status}: a program that it needs can't be run")
+        if ended.status not in self.expect:
+            return f"{program} ended with status {ended.status}"
+        return "" if self.contains.encode() in ended.output else f"the output of {program} lacks the expected text"
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from pytest_pveha.clock import Clock
 from pytest_pveha.errors import InventoryError, UsageError
 from pytest_pveha.handles.agent import inside
-from pytest_pveha.handles.application import Host, Page
+from pytest_pveha.handles.application import Client, Host, Page
 from pytest_pveha.handles.backups import Backups
 from pytest_pveha.handles.bmc import Bmc
 from pytest_pveha.handles.ceph import Ceph
 from pytest_pveha.handles.cluster import Cluster
+from pytest_pveha.handles.clustered_service import ClusteredService
 from pytest_pveha.handles.corosync_only import BareCluster, NoApi
 from pytest_pveha.handles.driver import BmcDriver, PduDriver, Place
 from pytest_pveha.handles.guest import Guest, Guests, Nodes, TcpProbe
@@ -27,6 +30,7 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.driver import Driver
 from pytest_pveha.inventory.hardware import Node as NodeBlock
 from pytest_pveha.inventory.hardware import Operator as OperatorBlock
+from pytest_pveha.inventory.workload import Probe
 from pytest_pveha.wire.bmc_login import RefusedLogins
 from pytest_pveha.wire.pbs_api import pbs_api
 from pytest_pveha.wire.pve_api import Endpoint, PveApi, Trust
@@ -63,7 +67,12 @@ def site_over(inventory: InventoryFile, api: PveApi, nodes: Nodes, clock: Clock)
         pbs=_pbs(inventory, clock),
         storages=Storages(api),
         replication=Replication(api),
-        guests=Guests(_guests(inventory)),
+        guests=Guests(_guests(inventory, ha=True)),
+        without_ha=tuple(_guests(inventory, ha=False)),
+        services=tuple(
+            ClusteredService(one.members, one.needed, one.rto, probed(f"service:{name}", one.probes, inventory.base))
+            for name, one in inventory.model.services.items()
+        ),
         served={name: storage.redundant for name, storage in inventory.model.storages.items()},
         replica_age=inventory.model.replication.max_age if inventory.model.replication else None,
         replicated=frozenset(inventory.model.replication.guests if inventory.model.replication else ()),
@@ -88,7 +97,7 @@ def _replica_rpo(inventory: InventoryFile) -> dict[str, float]:
     if model.replication is None:
         return {}
     scenario = "dr_procedure" if model.replication.manual_failover else "failover_to_a_replica"
-    return {guest.id: model.objectives.tier(guest.tier, scenario).rpo for guest in model.guests}
+    return {guest.id: model.objectives.tier(guest.tier, scenario).rpo for guest in model.ha_guests}
 
 
 def layout_of(inventory: InventoryFile) -> Layout:
@@ -250,27 +259,47 @@ def _refuse_unusable(inventory: InventoryFile, where: str, device: Driver) -> No
         raise UsageError(f"{inventory.path}: {where}.driver: {lacks}")
 
 
-def _guests(inventory: InventoryFile) -> list[Guest]:
-    guests = []
-    for guest in inventory.model.guests:
-        moved: dict[str, str] = {}
-        pages = tuple(Page(probe.http.url, probe.http.expect, moved) for probe in guest.probes if probe.http)
-        ports = [(probe.tcp.host, probe.tcp.port) for probe in guest.probes if probe.tcp and probe.tcp.host]
-        guests.append(
-            Guest(
-                guest.id,
-                guest.tier,
-                guest.preferred_node,
-                tuple(TcpProbe(*place, moved) for place in dict.fromkeys([*ports, *(page.place for page in pages)])),
-                pages=pages,
-                hosts=tuple(Host(probe.icmp.host, moved) for probe in guest.probes if probe.icmp),
-                agent=any(probe.agent for probe in guest.probes),
-                canary=guest.canary,
-                canary_folder=guest.canary_folder,
-                moved=moved,
-            )
+def _guests(inventory: InventoryFile, *, ha: bool) -> list[Guest]:
+    return [
+        replace(
+            probed(guest.id, guest.probes, inventory.base),
+            tier=guest.tier,
+            preferred_node=guest.preferred_node,
+            canary=guest.canary,
+            canary_folder=guest.canary_folder,
         )
-    return guests
+        for guest in inventory.model.guests
+        if guest.ha == ha
+    ]
+
+
+def probed(sid: str, probes: Sequence[Probe], folder: Path) -> Guest:
+    """Return the guest, or the address of a service, that has these probes. Commands run in that folder."""
+    moved: dict[str, str] = {}
+    pages = tuple(
+        Page(http.url, http.expect, moved, contains=probe.text, timeout=http.timeout, every=http.every)
+        for probe in probes
+        if (http := probe.http)
+    )
+    clients = tuple(
+        Client(one.run, folder, expect=one.expect or (0,), contains=probe.text, timeout=one.timeout, every=one.every)
+        for probe in probes
+        if (one := probe.command)
+    )
+    ports = [TcpProbe(tcp.host, tcp.port, moved, tcp.timeout) for probe in probes if (tcp := probe.tcp) and tcp.host]
+    ports += [TcpProbe(*page.place, moved) for page in pages if page.timeout is None]
+    return Guest(
+        sid,
+        "",
+        None,
+        tuple(port for port in dict.fromkeys(ports) if port.timeout is None),
+        slow_ports=tuple(port for port in ports if port.timeout is not None),
+        pages=pages,
+        clients=clients,
+        hosts=tuple(Host(probe.icmp.host, moved) for probe in probes if probe.icmp),
+        agent=any(probe.agent for probe in probes),
+        moved=moved,
+    )
 
 
 def split(text: str, port: int) -> tuple[str, int]:

@@ -8,7 +8,7 @@ from types import MappingProxyType
 from typing import TypeVar
 
 from pytest_pveha.errors import SiteError, Unnamed
-from pytest_pveha.handles.application import Host, Page
+from pytest_pveha.handles.application import Client, Host, Page
 from pytest_pveha.handles.node import Node
 from pytest_pveha.passes import in_parallel
 
@@ -23,6 +23,8 @@ class TcpProbe:
     port: int
     moved: Mapping[str, str] = field(default_factory=dict, compare=False, repr=False)
     """Its guest's ``moved``."""
+    timeout: float | None = None
+    """Seconds that a connection may take, if the inventory says so."""
 
     @property
     def target(self) -> str:
@@ -40,7 +42,10 @@ class Guest:
     probes: tuple[TcpProbe, ...]
     """Ports that the run connects to, including those of the guest's pages."""
     _: KW_ONLY
+    slow_ports: tuple[TcpProbe, ...] = ()
+    """Ports with a timeout of their own. They aren't among ``probes``."""
     pages: tuple[Page, ...] = ()
+    clients: tuple[Client, ...] = ()
     hosts: tuple[Host, ...] = ()
     """Addresses of the guest that answer pings."""
     canary: bool = False
@@ -55,7 +60,12 @@ class Guest:
     @property
     def asked_slowly(self) -> bool:
         """Return whether the guest has probes that take longer than a connection attempt."""
-        return self.agent or bool(self.pages or self.hosts)
+        return self.agent or bool(self.hosts) or self.served_slowly
+
+    @property
+    def served_slowly(self) -> bool:
+        """Return whether such probes ask its port or its application."""
+        return bool(self.slow_ports or self.pages or self.clients)
 
 
 class Guests(tuple[Guest, ...]):

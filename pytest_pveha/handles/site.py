@@ -11,7 +11,8 @@ from pytest_pveha.handles.backups import Backups
 from pytest_pveha.handles.ceph import Ceph
 from pytest_pveha.handles.cluster import Cluster
 from pytest_pveha.handles.cluster_lease import FOLDER, ON_ONE_NODE
-from pytest_pveha.handles.guest import Guests, Nodes
+from pytest_pveha.handles.clustered_service import ClusteredService
+from pytest_pveha.handles.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.layout import Layout
 from pytest_pveha.handles.pbs import Pbs
 from pytest_pveha.handles.rack_operator import RackOperator
@@ -33,6 +34,7 @@ class Site:
     replication: Replication
     nodes: Nodes
     guests: Guests
+    """The inventory's guests under HA."""
     inside: Callable[[str, str], Inside]
     """Returns how to run programs in a guest on that node, HA or not: ``site.inside("vm:101", "pve1")``."""
     copies: RestoredGuests
@@ -59,6 +61,9 @@ class Site:
     """Switch → the operator who disconnects it, if the inventory names one."""
     ceph_networks: Mapping[str, str] = field(default_factory=dict)
     """``public`` and ``cluster`` → that network's addresses, such as 192.0.2.0/24, if the inventory declares them."""
+    without_ha: tuple[Guest, ...] = ()
+    """The inventory's other guests. They are only probed."""
+    services: tuple[ClusteredService, ...] = ()
 
     @property
     def lease_on(self) -> Nodes:

@@ -101,7 +101,7 @@ class SelectedTests:
                 [self._config.option.keyword, *(str(word).partition("::")[2] for word in self._config.args)]
             )
             history = History() if self._only_lists else self._history
-            names["guest"] = guests_in_turn(self._inventory.model.guests, metafunc.definition.nodeid, history, typed)
+            names["guest"] = guests_in_turn(self._inventory.model.ha_guests, metafunc.definition.nodeid, history, typed)
         for fixture in PARAMETRISED:
             if uses_our(metafunc, fixture):
                 metafunc.parametrize(fixture, names.get(fixture, []), indirect=True)

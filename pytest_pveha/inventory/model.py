@@ -13,8 +13,8 @@ from pytest_pveha.inventory.hardware import Feed, Network, Node, Switch
 from pytest_pveha.inventory.people import Consent, Evidence, Organisation
 from pytest_pveha.inventory.simulated import Simulator
 from pytest_pveha.inventory.storage import Backup, Ceph, Replication, SharedStorage
-from pytest_pveha.inventory.values import Label, NetworkName, NodeName, StorageId
-from pytest_pveha.inventory.workload import ChangedLevel, Guest, Objectives, Waiver
+from pytest_pveha.inventory.values import Label, NetworkName, NodeName, Slug, StorageId
+from pytest_pveha.inventory.workload import ChangedLevel, Guest, Objectives, Service, Waiver
 
 
 class Inventory(Block):
@@ -33,7 +33,9 @@ class Inventory(Block):
     feeds: Mapping[Label, Feed] = Field(default_factory=dict)
     """The nodes' power feeds, if the check of their UPS is in scope."""
     guests: tuple[Guest, ...] = ()
-    """The HA guests that matter."""
+    """The guests that matter."""
+    services: Mapping[Slug, Service] = Field(default_factory=dict)
+    """What several guests provide at one address; absent = not applicable."""
     objectives: Objectives
     """The promised objectives."""
     ceph: Ceph | None = None
@@ -58,6 +60,11 @@ class Inventory(Block):
     """Findings that this site raises or lowers, by their codes. `pveha explain CODE` prints the lines."""
     simulator: Simulator | None = None
     """If present, the site is simulated."""
+
+    @property
+    def ha_guests(self) -> tuple[Guest, ...]:
+        """The guests that HA must keep running."""
+        return tuple(guest for guest in self.guests if guest.ha)
 
     def guest(self, guest_id: str) -> Guest | None:
         """Return the guest with that id, if there is one."""

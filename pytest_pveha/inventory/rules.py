@@ -11,6 +11,7 @@ from pytest_pveha.inventory.findings import meant
 from pytest_pveha.inventory.hardware import Node
 from pytest_pveha.inventory.model import Inventory
 from pytest_pveha.inventory.simulated import Simulator
+from pytest_pveha.inventory.workload import Probe
 from pytest_pveha.terms.guest_id import GuestId
 
 Rule = Callable[[Inventory], Iterator[InventoryFinding]]
@@ -197,15 +198,50 @@ def _known(where: Where, name: str | None, known: list[str], kind: str, block: s
         yield InventoryFinding(where, f"{kind} {shown(name)} is not in {block};{hint} expected one of: {listed}")
 
 
+def _probed(inventory: Inventory) -> Iterator[tuple[Where, tuple[Probe, ...]]]:
+    """Yield the probes of each guest and service, with their place."""
+    yield from ((("guests", index, "probes"), guest.probes) for index, guest in enumerate(inventory.guests))
+    yield from ((("services", name, "probes"), service.probes) for name, service in inventory.services.items())
+
+
+def services_can_fail_over(inventory: Inventory) -> Iterator[InventoryFinding]:
+    """A service has enough different members, all of them listed, and is probed from outside."""
+    guests = [guest.id for guest in inventory.guests]
+    for name, service in inventory.services.items():
+        where: Where = ("services", name)
+        for index, member in enumerate(service.members):
+            yield from _known((*where, "members", index), member, guests, "guest", "guests")
+            if member in service.members[:index]:
+                yield InventoryFinding((*where, "members", index), f"{member} is listed twice; expected each only once")
+        if service.needed == len(service.members):
+            yield InventoryFinding(
+                (*where, "needs"), "the majority of two members is both; expected a third member, or needs: one"
+            )
+        for number, probe in enumerate(service.probes):
+            if probe.agent:
+                yield InventoryFinding(
+                    (*where, "probes", number), "a service has no agent; expected tcp, http, icmp or command"
+                )
+
+
+def tested_guests_have_ha(inventory: Inventory) -> Iterator[InventoryFinding]:
+    """Canaries and replicated guests are there for tests of HA."""
+    replicated = inventory.replication.guests if inventory.replication else ()
+    for index, guest in enumerate(inventory.guests):
+        if not guest.ha and (guest.canary or guest.id in replicated):
+            what = "a canary" if guest.canary else "in replication.guests"
+            yield InventoryFinding(("guests", index, "ha"), f"is false, and {guest.id} is {what}; expected true")
+
+
 def one_of_each(inventory: Inventory) -> Iterator[InventoryFinding]:
     """Alternatives aren't mixed, and required choices are made."""
-    for index, guest in enumerate(inventory.guests):
-        for number, probe in enumerate(guest.probes):
-            given = [name for name in type(probe).model_fields if getattr(probe, name) is not None]
+    for where, probes in _probed(inventory):
+        for number, probe in enumerate(probes):
+            given = [name for name in Probe.model_fields if getattr(probe, name) is not None]
             if len(given) != 1:
                 saw = f"has {' and '.join(given)}" if given else "is empty"
                 yield InventoryFinding(
-                    ("guests", index, "probes", number), f"{saw}; expected exactly one of tcp, http, icmp, agent"
+                    (*where, number), f"{saw}; expected exactly one of tcp, http, icmp, agent, command"
                 )
     for name, network in inventory.networks.items():
         if (network.cidr is None) == (network.interface is None):
@@ -341,16 +377,12 @@ def real_site_is_complete(inventory: Inventory) -> Iterator[InventoryFinding]:
             yield InventoryFinding(where, f"has neither ca_file nor fingerprints; expected one of them{tail}")
     for name, node in inventory.nodes.items():
         yield from _real_node(("nodes", name), node)
-    for index, guest in enumerate(inventory.guests):
-        if not guest.probes:
-            yield InventoryFinding(
-                ("guests", index, "probes"), f"is missing; expected at least one way to see it respond{tail}"
-            )
-        for number, probe in enumerate(guest.probes):
+    for where, probes in _probed(inventory):
+        if not probes:
+            yield InventoryFinding(where, f"is missing; expected at least one way to see it respond{tail}")
+        for number, probe in enumerate(probes):
             if probe.tcp and probe.tcp.host is None:
-                yield InventoryFinding(
-                    ("guests", index, "probes", number, "tcp", "host"), f"is missing; expected its address{tail}"
-                )
+                yield InventoryFinding((*where, number, "tcp", "host"), f"is missing; expected its address{tail}")
 
 
 def _real_node(where: Where, node: Node) -> Iterator[InventoryFinding]:
@@ -432,6 +464,8 @@ RULES: Final[tuple[Rule, ...]] = (
     unique_names,
     known_names,
     one_of_each,
+    services_can_fail_over,
+    tested_guests_have_ha,
     without_proxmox,
     api_is_usable,
     backup_server_is_known,

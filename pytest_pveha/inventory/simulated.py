@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 
@@ -284,7 +285,7 @@ def simulator_spec(inventory: Inventory, folder: Path = Path()) -> dict[str, Any
         play = played.get(guest_id) or SimulatedGuest(id=guest_id)
         guest = declared.get(guest_id)
         kind_, number = guest_id.split(":")
-        served = [probe for probe in (guest.probes if guest else ()) if probe.kind in ("tcp", "http")]
+        served = served_probes(guest.probes if guest else ())
         preferred = guest.preferred_node if guest else None
         guests.append(
             {
@@ -292,13 +293,14 @@ def simulator_spec(inventory: Inventory, folder: Path = Path()) -> dict[str, Any
                 "kind": kind_,
                 "name": (guest and guest.name) or play.name or f"{kind_}{number}",
                 "node": play.node or preferred or names[index % len(names)],
-                "ha": play.ha,
+                "ha": play.ha and (guest is None or guest.ha),
                 "onboot": play.onboot,
                 "boot_seconds": play.boot_seconds or simulator.guest_boot_seconds,
                 "memory_bytes": play.memory or simulator.guest_memory,
                 **_ha_of(play),
                 "probes": max(1, len(served)),
                 "tls": [at for at, probe in enumerate(served) if speaks_tls(inventory, probe)],
+                **_texts(served),
             }
         )
     return {
@@ -349,7 +351,28 @@ def simulator_spec(inventory: Inventory, folder: Path = Path()) -> dict[str, Any
             for number, (name, node) in enumerate(inventory.nodes.items(), 1)
         ],
         "guests": guests,
+        "services": [
+            {
+                "name": name,
+                "members": [int(member.partition(":")[2]) for member in service.members],
+                "needs": service.needed,
+                "probes": max(1, len(served_probes(service.probes))),
+                **_texts(service.probes),
+            }
+            for name, service in inventory.services.items()
+        ],
     }
+
+
+def served_probes(probes: Iterable[Probe]) -> list[Probe]:
+    """Return the probes for which the simulator opens a port."""
+    return [probe for probe in probes if probe.tcp or probe.http or probe.command]
+
+
+def _texts(probes: Iterable[Probe]) -> dict[str, list[str]]:
+    """Return the texts that a healthy page contains, if the probes name any."""
+    texts = [probe.text for probe in probes if probe.text]
+    return {"texts": texts} if texts else {}
 
 
 def speaks_tls(inventory: Inventory, probe: Probe) -> bool:

@@ -1,15 +1,16 @@
-"""The blocks about guests and their objectives: guests, objectives, waivers."""
+"""The blocks about guests and their objectives: guests, services, objectives, waivers."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from typing import Annotated, Literal
 
-from pydantic import Field
+from pydantic import AfterValidator, Field
 
 from pytest_pveha.inventory.base import Block
 from pytest_pveha.inventory.values import (
     Address,
+    Argv,
     Day,
     Duration,
     GuestFolder,
@@ -23,6 +24,19 @@ from pytest_pveha.inventory.values import (
 )
 
 
+def _within(least: float, most: float) -> AfterValidator:
+    def check(seconds: float) -> float:
+        if not least <= seconds <= most:
+            raise ValueError(f"is {seconds:g} s; expected {least:g} s to {most:g} s")
+        return seconds
+
+    return AfterValidator(check)
+
+
+ProbeTimeout = Annotated[PositiveDuration, _within(0.1, 60)]
+ProbePeriod = Annotated[PositiveDuration, _within(0.1, 30)]
+
+
 class TcpProbe(Block):
     """Good if a TCP connection is accepted."""
 
@@ -31,6 +45,8 @@ class TcpProbe(Block):
     port: Port
     """The application's port. Don't use port 22: up to ten connections a second make OpenSSH 9.8 and later (Debian 13)
     block the address."""
+    timeout: ProbeTimeout | None = None
+    """How long a connection may take, if 0.9 s aren't enough. The port is then asked once a second."""
 
 
 class HttpProbe(Block):
@@ -40,6 +56,28 @@ class HttpProbe(Block):
     """Address of the page."""
     expect: Annotated[int, Field(ge=100, le=599)] = 200
     """The expected status."""
+    contains: Label | None = None
+    """Text that the first 256 KiB of the page must contain, in UTF-8."""
+    timeout: ProbeTimeout | None = None
+    """How long connection and answer may take together. Only the GETs then time the guest. Default: 0.9 s for a
+    connection, and 3.5 s for a GET."""
+    every: ProbePeriod = 2.0
+    """Time between two GETs."""
+
+
+class CommandProbe(Block):
+    """Good if a program on the test machine says so."""
+
+    run: Argv
+    """The program and its arguments. It runs in the inventory's folder, without the inventory's secrets."""
+    expect: Annotated[tuple[Annotated[int, Field(ge=0, le=125)], ...], Field(min_length=1)] | None = None
+    """The exit statuses that mean "works", such as `[0, 1]` for a Monitoring Plugin that may warn. Default: 0."""
+    contains: Label | None = None
+    """Text that its output must contain."""
+    timeout: ProbeTimeout = 3.0
+    """How long it may take. It is then killed, and the answer is bad."""
+    every: ProbePeriod = 1.0
+    """Time between two starts. A call never starts before the last one has ended."""
 
 
 class IcmpProbe(Block):
@@ -55,21 +93,30 @@ class Probe(Block):
     tcp: TcpProbe | None = None
     """Good if a TCP connection is accepted."""
     http: HttpProbe | None = None
-    """Good if the port accepts connections and a GET every 2 s returns the expected status."""
+    """Good if the port accepts connections and a GET returns the expected status."""
+    command: CommandProbe | None = None
+    """Good if a program on the test machine ends with status 0, such as `pg_isready`. Simulated sites don't run it,
+    and ask a simulated page instead."""
     icmp: IcmpProbe | None = None
     """Good if a ping every 2 s is answered. Simulated sites don't support it."""
     agent: Literal[True] | None = None
-    """Asks the QEMU guest agent every 4 s, or runs a command in a container. Add a `tcp` or `http` probe,
-    which then times the guest: an agent's replies are coarse, and stop while the API hangs."""
+    """Asks the QEMU guest agent every 4 s, or runs a command in a container. Add a `tcp`, `http` or `command`
+    probe, which then times the guest: an agent's replies are coarse, and stop while the API hangs."""
 
     @property
     def kind(self) -> str:
-        """``tcp``, ``http``, ``icmp`` or ``agent``."""
+        """``tcp``, ``http``, ``command``, ``icmp`` or ``agent``."""
         return next(name for name in type(self).model_fields if getattr(self, name) is not None)
+
+    @property
+    def text(self) -> str:
+        """The text that the answer must contain; empty if any will do."""
+        asked = self.http or self.command
+        return (asked.contains or "") if asked else ""
 
 
 class Guest(Block):
-    """A VM or container under HA that matters."""
+    """A VM or container that matters."""
 
     id: GuestIdText
     """The id that `ha-manager status` shows."""
@@ -79,12 +126,33 @@ class Guest(Block):
     """The objectives that apply, from `objectives.tiers`."""
     probes: tuple[Probe, ...] = ()
     """How to see from outside that the guest answers."""
+    ha: bool = True
+    """Set it to `false` for a guest that is meant to run without HA, such as a member of a service. It may go down
+    with its node, and is probed. No test is about it, and its tier doesn't apply."""
     preferred_node: NodeName | None = None
     """Where the guest should run."""
     canary: bool = False
     """Declares a guest that exists for tests. The run writes into it and may restart it."""
     canary_folder: GuestFolder = "/var/tmp"
     """Where the run writes. Choose the disk whose writes matter."""
+
+
+class Service(Block):
+    """Something that several guests provide at one address."""
+
+    members: Annotated[tuple[GuestIdText, ...], Field(min_length=2)]
+    """Two or more of `guests`, with or without HA."""
+    needs: Literal["one", "majority"] = "one"
+    """How many members must run: `majority` for etcd, Galera and others with a quorum."""
+    probes: tuple[Probe, ...] = ()
+    """How to ask the address that its users use. Keys as in `guests`, except `agent`."""
+    rto: PositiveDuration
+    """Longest downtime after a fault, and after its heal."""
+
+    @property
+    def needed(self) -> int:
+        """The number of members that must run."""
+        return 1 if self.needs == "one" else len(self.members) // 2 + 1
 
 
 class Tier(Block):

@@ -29,7 +29,7 @@ SOON: Final = 120 * SECOND
 OFTEN: Final = 3
 """So many outages of a second or more count as one, however short they are. Lost packets are shorter."""
 
-NEED_DISKS: Final = ("http", "agent")
+NEED_DISKS: Final = ("http", "command", "agent")
 """Probes that a program in the guest answers, which may wait for its disk. The others are answered by its kernel."""
 
 

@@ -22,6 +22,16 @@ NOTICED: Final = 5 * SECOND
 LASTING: Final = 10 * SECOND
 """Good answers for this long (ns), or until the samples end, are a lasting recovery."""
 
+OBSERVES: Final = {
+    "agent": "process",
+    "icmp": "process",
+    "tcp": "port",
+    "connect": "port",
+    "http": "application",
+    "command": "application",
+}
+"""What a good answer to each kind of probe shows to be there, from the least to the most."""
+
 
 @dataclass(frozen=True, slots=True)
 class Outage:
@@ -145,8 +155,14 @@ def hidden(runs: Sequence[Samples], limit: int) -> list[tuple[int, int]]:
 
 
 def asked_by(test: TestFacts, probe: str) -> str:
-    """Return the probe's kind: ``tcp``, ``http``, ``icmp`` or ``agent``."""
+    """Return the probe's kind, such as one of ``OBSERVES``."""
     return test.watch(probe).what
+
+
+def observed(test: TestFacts, subject: str) -> str:
+    """Return the most that the subject's probes saw of it: ``process``, ``port`` or ``application``; else nothing."""
+    kinds = {asked_by(test, name) for name, runs in test.probes(subject).items() if known(runs)}
+    return next((level for kind, level in reversed(OBSERVES.items()) if kind in kinds), "")
 
 
 def timing_probes(test: TestFacts, sid: str) -> dict[str, list[Samples]]:
@@ -156,7 +172,7 @@ def timing_probes(test: TestFacts, sid: str) -> dict[str, list[Samples]]:
     on while the guest was gone.
     """
     probes = test.probes(sid)
-    served = [runs for name, runs in probes.items() if asked_by(test, name) in ("tcp", "http")]
+    served = [runs for name, runs in probes.items() if OBSERVES.get(asked_by(test, name), "process") != "process"]
     return {
         name: runs
         for name, runs in probes.items()
@@ -184,3 +200,13 @@ def readdressed(test: TestFacts, sid: str, outage: tuple[int, int]) -> bool:
         for seen in test.told(f"address/{sid}")
         if seen.low <= end and begin <= seen.high
     )
+
+
+def covered_time(spans: Sequence[tuple[int, int]]) -> int:
+    """Return how much time (ns) the spans cover together."""
+    total, reached = 0, None
+    for start, end in sorted(spans):
+        begin = start if reached is None else max(start, reached)
+        total += max(0, end - begin)
+        reached = end if reached is None else max(reached, end)
+    return total

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from itertools import zip_longest
 
+from pytest_pveha.judge.outages import observed
 from pytest_pveha.judge.phases import phases, zero_of
 from pytest_pveha.judge.records import PROCESSES, TestFacts, gather
 from pytest_pveha.record.journal import Line
@@ -79,6 +80,8 @@ class TestTimeline:
     expectations: tuple[Expectation, ...]
     paths: tuple[PathLine, ...] = ()
     broken: tuple[ChartedFault, ...] = ()
+    observed: Mapping[str, str] = field(default_factory=dict)
+    """Guest or service → the most that its probes saw: ``process``, ``port`` or ``application``."""
 
 
 def timelines(lines: Sequence[Line]) -> list[TestTimeline]:
@@ -100,6 +103,7 @@ def _timeline(test: TestFacts) -> TestTimeline:
         marks=_marks(test, zero),
         expectations=(*(_expectation(row, zero) for row in test.expects), *_audits(test)),
         paths=tuple(test.paths),
+        observed={subject: observed(test, subject) for subject in {watch.subject for watch in test.watched.values()}},
         broken=tuple(
             ChartedFault(fault.proves, fault.of, fault.node or "")
             for fault in test.faults

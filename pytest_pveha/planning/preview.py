@@ -86,7 +86,7 @@ def to_prove(tests: Iterable[SuiteTest], inventory: InventoryFile) -> list[dict[
     """Return what these tests could prove: for each fault and role a row with the nodes, guests or others concerned."""
     subjects = {
         "nodes": list(inventory.model.nodes),
-        "guests": [guest.id for guest in inventory.model.guests],
+        "guests": [guest.id for guest in inventory.model.ha_guests],
         "storages": list(inventory.model.storages),
         "switches": switches(inventory),
     }
@@ -224,7 +224,7 @@ def only_plans(config: pytest.Config) -> bool:
 def outages(inventory: InventoryFile) -> dict[str, str]:
     """Return for each risk how long its tests allow guests to be down, in words."""
     tiers = inventory.model.objectives.tiers
-    rtos = sorted({tiers[guest.tier].rto for guest in inventory.model.guests})
+    rtos = sorted({tiers[guest.tier].rto for guest in inventory.model.ha_guests})
     if not rtos:
         return {}
     rto = f"their RTO ({' to '.join(dict.fromkeys(map(length, (rtos[0], rtos[-1]))))})"

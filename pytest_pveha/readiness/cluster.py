@@ -18,10 +18,8 @@ from pytest_pveha.observe.clocks import wrong_clock
 from pytest_pveha.observe.ha import quorum_whole
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.quorum import links_down
-from pytest_pveha.observe.watchers.sampler import PortTarget, asked_once
-from pytest_pveha.observe.watchers.slow_probes import slow_probes
-from pytest_pveha.observe.watchers.streaks import PLAINLY
 from pytest_pveha.readiness.check import by_subject, check, check_of_nodes
+from pytest_pveha.readiness.responding import not_responding
 from pytest_pveha.terms.finding import define
 
 CLOCK = 1.0
@@ -29,9 +27,6 @@ CLOCK = 1.0
 
 MILLISECOND = 0.001
 """In seconds. Corosync rounds its times to it."""
-
-ANSWERS = 3.0
-"""Seconds that a guest may take to accept a connection. TCP resends a lost packet after one (RFC 6298)."""
 
 _DAEMONS = ("watchdog-mux", "pve-ha-lrm", "pve-ha-crm", "corosync", "pvestatd", "pvedaemon", "pveproxy")
 """Daemons that HA needs. Without pvestatd the API keeps returning old data about the node's guests and memory. Without
@@ -64,7 +59,13 @@ NO_VOTE = define(
 UNMANAGED = define(
     "guest-unmanaged",
     "HA doesn't manage {subject}, so it would stay down after a failure",
-    "Run `ha-manager add {subject}` or `ha-manager set {subject} --state started`, or remove it from the inventory",
+    "Run `ha-manager add {subject}` or `ha-manager set {subject} --state started`. If it is meant to run without HA, "
+    "give it `ha: false` in the inventory",
+)
+SILENT_WITHOUT_HA = define(
+    "guest-without-ha-silent",
+    "{subject}, which runs without HA, doesn't respond",
+    "Start it, or check its network, its service, and its `probes:` in the inventory",
 )
 NOT_RUNNING = define(
     "runs-nowhere",
@@ -386,25 +387,10 @@ def _answering(observer: Observer) -> Answer:
         return view.unseen()
     services = view.manager.services
     due = [guest for guest in observer.site.guests if guest.sid in services and services[guest.sid].state == "started"]
-    probes = [
-        PortTarget(f"{guest.sid} at {port.target} port {port.port}", guest.sid, port.target, port.port)
-        for guest in due
-        for port in guest.probes
-    ]
-    answers = asked_once(observer.site.clock, probes, ANSWERS)
-    slow = [probe for guest in due for probe in slow_probes(observer, guest)]
-    for probe in slow:
-        answer, saw = probe.ask()
-        answers[probe.name] = answer, saw or PLAINLY[answer]
-    guest_of = {probe.name: probe.subject for probe in probes} | {probe.name: probe.subject for probe in slow}
-    seen = [(guest_of[name], answer, f"{name}: {saw}") for name, (answer, saw) in sorted(answers.items())]
-    found = by_subject(_answering.code, [(sid, saw) for sid, answer, saw in seen if answer == "bad"])
-    found += [
-        _answering.code.unknown(f"we can't tell whether {sid} responds", sid, saw)
-        for sid, answer, saw in seen
-        if answer == "unknown"
-    ]
-    return unless(found, yes(f"{len(set(guest_of.values()))} guests respond"))
+    found = not_responding(observer, due, _answering.code)
+    found += not_responding(observer, observer.site.without_ha, SILENT_WITHOUT_HA)
+    probed = [guest for guest in (*due, *observer.site.without_ha) if guest.probes or guest.asked_slowly]
+    return unless(found, yes(f"{len(probed)} guests respond"))
 
 
 @check(

@@ -562,7 +562,7 @@ class WatchLine(LineData):
     period_ms: int = 0
     """The longest time between two questions."""
     patience_ms: Omitted[int | None] = None
-    """How long it waits for an answer, if it sends its next questions meanwhile."""
+    """How long it waits for an answer, if that may be longer than the time between two questions."""
 
     @property
     def is_sound(self) -> bool:
@@ -760,6 +760,15 @@ class SceneCanary(Shape):
 
 
 @model
+class SceneService(Shape):
+    """A service that its members provide while ``needs`` of them run, with its objective in seconds."""
+
+    members: Sequence[str] = ()
+    needs: int = 0
+    rto: float | None = None
+
+
+@model
 class SceneLine(LineData):
     """The site right before the test's first fault, for the rules of every test."""
 
@@ -772,6 +781,8 @@ class SceneLine(LineData):
     slowdown_is_default: Omitted[bool | None] = None
     settle: Later[float | None] = None
     audits: Later[Sequence[str]] = ()
+    services: Omitted[Mapping[str, SceneService] | None] = None
+    """By the subject of their probes, ``service:NAME``."""
 
     def guest(self, sid: str) -> SceneGuest:
         """Return what is known about the guest, which may be nothing."""

@@ -18,6 +18,11 @@ GLOSSARY: Final = (
     ("BMC", "A server's management controller. It can switch the server off when the system no longer responds."),
     ("OSD, mon", "Ceph's services for one disk, and for the map of the storage cluster."),
     (
+        "Observed",
+        "What had to respond for a time to end. Process: the guest's agent or kernel. Port: something accepted "
+        "connections, which an application may do long before it works. Application: it answered a request.",
+    ),
+    (
         "Error bounds",
         "The range in which the true value surely is. If it includes the objective, the result is inconclusive.",
     ),

@@ -20,6 +20,7 @@ from markupsafe import Markup
 
 from pytest_pveha.evidence.manifest import AUTHORITY, TIMESTAMP, UNLISTED
 from pytest_pveha.evidence.sshsig import NAMESPACE
+from pytest_pveha.judge.rules.late_recoveries import TIMES_AWAY
 from pytest_pveha.judge.timeline import TestTimeline
 from pytest_pveha.record.kinds import GateCheck
 from pytest_pveha.report import compared, controls, coverage, scenarios, words
@@ -44,6 +45,9 @@ _LONGEST_WHY: Final = 300
 """Characters of the reason for an answer to the owner. The findings have the whole reasons."""
 _MOST_NAMES: Final = 20
 """How many names a list has before it only counts."""
+
+_PROBED: Final = (*TIMES_AWAY, "service_downtime")
+"""The measures that end when probes get good answers."""
 
 
 def render(verdict: Mapping[str, Any], timelines: Sequence[TestTimeline], environment: Mapping[str, Any]) -> str:
@@ -89,6 +93,10 @@ class _Page:
     def __init__(self, verdict: dict[str, Any], timelines: Sequence[TestTimeline], environment: dict[str, Any]) -> None:
         self._verdict = verdict
         self._timelines = {words.clean(timeline.test): timeline for timeline in timelines}
+        for test in verdict["tests"]:
+            observed = self._timelines[test["id"]].observed if test["id"] in self._timelines else {}
+            for claim in (claim for claim in test["claims"] if claim["measure"] in _PROBED):
+                claim["observed"] = observed.get(claim["subject"], "")
         self._environment = environment
         self._names: dict[str, str] = dict(environment.get("guests") or {})
 

@@ -94,6 +94,7 @@ class _Test:
         return {
             "measure": words.measure(claim["measure"]),
             "subject": self._name(claim["subject"]),
+            "observed": claim.get("observed", ""),
             "figure": figures.figure(claim),
             "error": figures.error(claim),
             "objective": figures.objective(claim),

@@ -400,6 +400,8 @@ def _headlines(
     master = [test for test in tests if words.role(test["id"]).startswith("crm-master")]
     yield _slowest("Recovery after losing a node", "recovery_time", others, names)
     yield _slowest("Recovery after losing the CRM master", "recovery_time", master, names)
+    if any(claim["measure"] == "service_downtime" for test in tests for claim in test["claims"]):
+        yield _slowest("Downtime of a service", "service_downtime", tests, names)
     yield _lost_or_twice(tests, names)
     yield _slowest("Restore from backup", "restore_time", tests, names)
     coverage = verdict.get("coverage") or {"proven": 0, "of": 0}
@@ -468,6 +470,7 @@ def _slowest(name: str, measure: str, tests: Sequence[Mapping[str, Any]], names:
     ((worst, count),) = words.worst(claims)
     subject = names.get(worst["subject"], worst["subject"])
     about = subject if count == 1 else f"{subject}, the worst of {count}"
+    about += f"; observed: {worst['observed']}" if worst.get("observed") else ""
     unsure = ended_early and worst["verdict"] == "accepted"
     return KeyFigure(
         name,
@@ -509,7 +512,8 @@ def _lost_or_twice(tests: Sequence[Mapping[str, Any]], names: Mapping[str, str])
 def _ended_early(test: Mapping[str, Any]) -> bool:
     """Return whether a test lost a node and then ended before its own claims."""
     lost = any(phase["name"] == "membership lost" for phase in test["phases"])
-    return lost and test["verdict"] != "accepted" and all(claim["measure"] in RULES for claim in test["claims"])
+    own = [claim for claim in test["claims"] if claim["measure"] not in (*RULES, "service_downtime")]
+    return lost and test["verdict"] != "accepted" and not own
 
 
 def _is_unfinished(test: Mapping[str, Any]) -> bool:

@@ -105,7 +105,7 @@ def usual_time(declared: Declared) -> float:
 def declared_scene(inventory: InventoryFile) -> PlanScene:
     """Return the scene from the inventory alone: guests are on their preferred nodes, and roles are unknown."""
     model = inventory.model
-    guests = tuple(Resident(guest.id, guest.name or "", guest.preferred_node, ha=True) for guest in model.guests)
+    guests = tuple(Resident(guest.id, guest.name or "", guest.preferred_node, ha=guest.ha) for guest in model.guests)
     return PlanScene(model.cluster.name, tuple(model.nodes), guests, connected=False)
 
 

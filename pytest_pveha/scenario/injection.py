@@ -134,6 +134,8 @@ class Injection:
             self._guard.allow(fault, victim)
         observer, standing = self._observer, self._session.standing
         site = observer.site
+        if not standing:
+            self._watch.await_members()
         resets = victims if fault.may_reset and not fault.reach.act.undone_by else ()
         logs = BmcLogs(observer, (site.nodes[victim] for victim in resets))
         self.journals.mark()

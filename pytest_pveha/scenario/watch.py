@@ -8,7 +8,7 @@ from dataclasses import replace
 from pathlib import PurePosixPath
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import SiteError, UsageError
+from pytest_pveha.errors import CantTell, NotMet, PreflightRefused, SiteError, UsageError
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.handles.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.node import Node
@@ -18,6 +18,8 @@ from pytest_pveha.judge.measures.writes import mean_of, write_ratio
 from pytest_pveha.judge.rules import WATCHERS
 from pytest_pveha.observe.arbiters import MonWitness
 from pytest_pveha.observe.audits import CLUSTER
+from pytest_pveha.observe.condition import wait_until
+from pytest_pveha.observe.ha import answering
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.addresses import Addresses
 from pytest_pveha.observe.state.snapshot import Snapshot
@@ -32,7 +34,7 @@ from pytest_pveha.observe.watchers.sampler_process import sampler
 from pytest_pveha.observe.watchers.slow_probes import SlowProbes, slow_probes
 from pytest_pveha.observe.watchers.vm_counters import vm_counters
 from pytest_pveha.observe.watchers.witness import Witness
-from pytest_pveha.record.kinds import SceneCanary, SceneGuest, SceneLine
+from pytest_pveha.record.kinds import SceneCanary, SceneGuest, SceneLine, SceneService
 from pytest_pveha.scenario.answer_times import AnswerTimes
 from pytest_pveha.scenario.objectives import Default, Objectives
 from pytest_pveha.terms.finding import Finding
@@ -57,6 +59,9 @@ TOLD = 0.1
 CATCH_UP = 10.0
 """Seconds in which every probe is asked again."""
 
+MEMBER_BOOTS = 600.0
+"""Seconds in which a service's member without HA responds again after the heal of a fault."""
+
 CANARIES_WRITE = 8 * SECOND
 """Nanoseconds for which canaries write before a fault: enough for 30 writes, even if only four succeed in a second."""
 
@@ -77,8 +82,8 @@ class Watch:
         self._slow_probes = SlowProbes(observer)
         self._witnesses: list[Witness | CephWitness | MonWitness] = []
         self._before, self._objectives = before, objectives
-        running = {sid for sid in site.guests.sids if Placement.of(before.guests.get(sid, "")).state == "running"}
-        self._watchers = Watchers(observer, running, addresses, self._probe_slowly)
+        self._ran = {sid for sid, was in before.guests.items() if Placement.of(was).state == "running"}
+        self._watchers = Watchers(observer, self._ran.intersection(site.guests.sids), addresses, self._probe_slowly)
         self._for_rules = False
         self._tasks = ClusterTasks(observer)
         self._all_canaries = False
@@ -141,6 +146,7 @@ class Watch:
         if not self._rates and sum(len(guest.probes) for guest in site.guests) > MOST_OPEN:
             self._rates = dict.fromkeys(site.guests.sids, site.probes_per_second)  # too many to ask at one moment
         if self._rates:
+            self._rates |= {service.subject: site.probes_per_second for service in site.services}
             self._sampler.ration(self._rates)
 
     def _ask_slowly(self, guests: Iterable[Guest]) -> None:
@@ -189,15 +195,46 @@ class Watch:
             slowdown_is_default=isinstance(objectives.slowdown, Default),
             settle=objectives.settle,
             audits=[audit.name for audit in CLUSTER if site.cluster.proxmox or not audit.of_proxmox],
+            services={one.subject: SceneService(one.members, one.needs, one.rto) for one in site.services} or None,
         ).write_to(self._observer.write)
         self._ration()
         self._probe_slowly(*site.guests)
         self._ask_slowly(site.guests)
+        self.add_services()
         self.ledger.start(guest for guest in canaries if guest.sid in self._watchers.running)
         self._for_rules = True
         for name in WATCHERS:
             self._watchers.start(named(name))
         self._observer.add_listener(self._tasks)
+
+    def add_services(self) -> None:
+        """Probe the inventory's services, and its guests without HA, until the test is over. Idempotent."""
+        site = self._observer.site
+        addresses = [service.address for service in site.services]
+        if addresses or site.without_ha:
+            self._sampler.watch([probe for address in addresses for probe in _guest_probes(address)])
+            self._probe_slowly(*site.without_ha)
+            self._ask_slowly([*addresses, *site.without_ha])
+
+    def await_members(self) -> None:
+        """Wait until the services' members without HA have recovered from this test's earlier faults.
+
+        No test waits for them, and the next fault could take the only other member.
+
+        Raises:
+            PreflightRefused: one that ran before the test doesn't respond.
+        """
+        site = self._observer.site
+        members = {sid for service in site.services for sid in service.members} & self._ran
+        waited_for = Guests(guest for guest in site.without_ha if guest.sid in members)
+        if self._for_rules and waited_for:
+            try:
+                wait_until(answering(waited_for), MEMBER_BOOTS, self._observer)
+            except (NotMet, CantTell) as error:
+                raise PreflightRefused(
+                    f"a service's member isn't back from the last fault, so the next one wasn't injected: "
+                    f"{error.last_seen}; check that it starts with its node (`onboot`)"
+                ) from error
 
     def _probe_slowly(self, *guests: Guest) -> None:
         """Connect to these guests at their present addresses, at least once a second."""
@@ -254,7 +291,8 @@ class Watch:
     def catch_up(self) -> None:
         """Give the probes time to see the end of an outage, such as of a container that has just come home."""
         site, answers = self._observer.site, self._observer.guest_answers
-        running = [guest for guest in site.guests if guest.sid in self._watchers.running]
+        running = [guest for guest in (*site.guests, *site.without_ha) if guest.sid in self._ran]
+        running += [service.address for service in site.services]
         deadline = site.clock.deadline(CATCH_UP)
         while any(map(answers.silent, running)) and deadline.remaining() > 0:
             site.clock.sleep(0.5)
@@ -308,8 +346,12 @@ class Watch:
     def take_baseline(self) -> None:
         """Wait until there are enough answers and writes to compare those after a fault with. Call it in ``fast``."""
         site = self._observer.site
+        self.add_services()
         first = max(BEFORE_FAULT, (ENOUGH + SPARE) / min(self._rates.values(), default=site.probes_per_second))
         site.clock.sleep(AGAIN if self._has_baseline else first)
+        first_answers = site.clock.deadline(LONGER)
+        while self._slow_probes.starting and not first_answers.expired():
+            site.clock.sleep(TOLD)
         self._has_baseline = True
         if self._writing_since is not None:
             site.clock.sleep_until(self._writing_since + CANARIES_WRITE)

@@ -16,7 +16,7 @@ from pytest_pveha.selection.targets import ROLE, corosync_links, feeds, names_sw
 WORDS = (
     "any_bmc", "backup", "bmcs", "ceph", "even", "feeds", "guests", "links", "live_restore", "losses", "mains",
     "manual_failover", "nodes", "pbs", "proxmox", "quorum_device", "replication", "restore", "rooms", "second_link",
-    "storages", "switch_hand", "switches", "tiebreaker", "tiebreaker_node",
+    "services", "storages", "switch_hand", "switches", "tiebreaker", "tiebreaker_node",
 )  # fmt: skip
 """The arguments of the marker ``needs``."""
 
@@ -134,8 +134,8 @@ def _missing(item: pytest.Item, needs: dict[str, Any], inventory: InventoryFile)
     """Return the first of these needs that the inventory does not meet; None if it meets all."""
     if (nodes := needs.get("nodes")) is not None and len(inventory.model.nodes) < nodes:
         return f"it needs {nodes} nodes, the inventory has {len(inventory.model.nodes)}"
-    if (guests := needs.get("guests")) is not None and len(inventory.model.guests) < guests:
-        return f"it needs {guests} HA guests, the inventory has {len(inventory.model.guests)}"
+    if (guests := needs.get("guests")) is not None and len(inventory.model.ha_guests) < guests:
+        return f"it needs {guests} HA guests, the inventory has {len(inventory.model.ha_guests)}"
     if (links := needs.get("links")) is not None and corosync_links(inventory) < links:
         return f"it needs {links} corosync links, the inventory names {corosync_links(inventory)}"
     if (
@@ -171,7 +171,7 @@ def _missing(item: pytest.Item, needs: dict[str, Any], inventory: InventoryFile)
         restore = inventory.model.backup.restore if inventory.model.backup is not None else None
         if restore is None or not restore.live:
             return "the inventory does not ask for live restores (backup.restore.live)"
-    for block in ("ceph", "backup", "quorum_device", "replication", "storages"):
+    for block in ("ceph", "backup", "quorum_device", "replication", "services", "storages"):
         if needs.get(block) and getattr(inventory.model, block) in (None, {}):
             return f"the inventory has no {block} block"
     return None

@@ -30,7 +30,7 @@ def targets(inventory: InventoryFile, scope: str, roles: Sequence[str]) -> dict[
     if not inventory.model.cluster.proxmox:
         roles = tuple(role for role in roles if role != "crm-master")
     nodes = list(inventory.model.nodes)
-    guests = [guest.id for guest in inventory.model.guests]
+    guests = [guest.id for guest in inventory.model.ha_guests]
     in_every_scope = {
         "link": [str(link) for link in range(corosync_links(inventory))],
         "room": [role for role in ROOM_ROLES if role.startswith(tuple(roles)) or set(roles) == set(ROLES)],
@@ -48,7 +48,7 @@ def targets(inventory: InventoryFile, scope: str, roles: Sequence[str]) -> dict[
             **in_every_scope,
         }
     first_of_tier: dict[str, str] = {}
-    for guest in inventory.model.guests:
+    for guest in inventory.model.ha_guests:
         first_of_tier.setdefault(guest.tier, guest.id)
     if scope == "one-per-room":
         first_of_room: dict[str, str] = {}

@@ -181,6 +181,7 @@ ANSWERS: dict[str, Point] = {
     "answer_seconds": _point("seconds that the guest's application takes for an answer", "guest"),
     "http_status": _point("what the guest's application answers to an HTTP request", "guest"),
     "page": _point("the page that the guest's application shows", "guest"),
+    "takeover_seconds": _point("seconds until another member takes over the service of that name", "service"),
     "certificate": _point(
         "the certificate of the guest's https ports: name, issuer (empty: itself), expires (as site.now)", "guest"
     ),

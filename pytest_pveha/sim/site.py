@@ -41,9 +41,10 @@ from pytest_pveha.sim.servers.programs import run_program
 from pytest_pveha.sim.servers.redfish import RedfishServer
 from pytest_pveha.sim.servers.redfish_vendors import VENDORS
 from pytest_pveha.sim.servers.ssh import SshServers
-from pytest_pveha.sim.spec import SiteSpec
+from pytest_pveha.sim.spec import ServiceSpec, SiteSpec
 from pytest_pveha.sim.timeline import Timeline
 from pytest_pveha.sim.world.bmcs import BmcLogin
+from pytest_pveha.sim.world.clustered_service import ClusteredService
 from pytest_pveha.sim.world.model import Certificate, Guest
 from pytest_pveha.sim.world.network import API_PORT, SSH_PORT
 from pytest_pveha.sim.world.rack_operator import OperatorAtWork
@@ -196,6 +197,7 @@ class SimulatedSite(Scheduled):
             for port in ports:
                 self._watch(port, self._guest_state(guest, port))
             guests[guest.sid] = [port.port for port in ports]
+        services = {spec.name: self._service(spec) for spec in self.spec.services}
         pbs = self._pbs() if self.world.pbs.there else None
         self.changed()
         self._write_secret("ca.pem", authority.pem)
@@ -215,8 +217,17 @@ class SimulatedSite(Scheduled):
             "host_keys": {name: _public(key) for name, key in host_keys.items()},
             "nodes": nodes,
             "guests": guests,
+            "services": services,
             "pbs": pbs,
         }
+
+    def _service(self, spec: ServiceSpec) -> list[int]:
+        """Open the ports of the service's address, and return them."""
+        service = ClusteredService(self.world, spec)
+        ports = [GuestPort(spec.members[0], page=lambda: " ".join(spec.texts)) for _ in range(spec.probes)]
+        for port in ports:
+            self._watch(port, self._open_or_silent(service.answering))
+        return [port.port for port in ports]
 
     def _pbs(self) -> dict[str, Any]:
         """Start the backup server, and return its port and login; it has a certificate authority of its own."""

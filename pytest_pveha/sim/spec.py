@@ -27,6 +27,7 @@ _Spec = TypeVar(
     "BmcSpec",
     "NodeSpec",
     "GuestSpec",
+    "ServiceSpec",
     "RuleSpec",
     "GroupSpec",
     "StorageSpec",
@@ -158,6 +159,8 @@ class GuestSpec:
     probes: int = 1
     tls: tuple[int, ...] = ()
     """Those of its ports that speak TLS, counted from 0."""
+    texts: tuple[str, ...] = ()
+    """What its page contains besides its name."""
     onboot: bool = True
     """Whether its node starts it at boot; HA guests are started by HA."""
     state: str = "started"
@@ -187,6 +190,18 @@ class GuestSpec:
     def sid(self) -> str:
         """Its service id in the HA manager, such as ``vm:101``."""
         return f"{self.kind}:{self.vmid}"
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceSpec:
+    """A service that these guests provide at one address, while ``needs`` of them answer."""
+
+    name: str
+    members: tuple[int, ...]
+    needs: int = 1
+    probes: int = 1
+    texts: tuple[str, ...] = ()
+    """What its page contains."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -375,6 +390,7 @@ class SiteSpec:
     """The backup server; None: there is none."""
     operator: OperatorSpec | None = None
     """The person who pulls cords; None: there is none."""
+    services: tuple[ServiceSpec, ...] = ()
 
     def __post_init__(self) -> None:
         names = [node.name for node in self.nodes]
@@ -476,7 +492,10 @@ class SiteSpec:
             )
             for node in plain.get("nodes", ())
         )
-        plain["guests"] = tuple(_build(GuestSpec, _tuples(guest, "tls")) for guest in plain.get("guests", ()))
+        plain["guests"] = tuple(_build(GuestSpec, _tuples(guest, "tls", "texts")) for guest in plain.get("guests", ()))
+        plain["services"] = tuple(
+            _build(ServiceSpec, _tuples(one, "members", "texts")) for one in plain.get("services", ())
+        )
         plain["rules"] = tuple(_build(RuleSpec, _tuples(rule, "guests", "nodes")) for rule in plain.get("rules", ()))
         plain["groups"] = tuple(_build(GroupSpec, _tuples(group, "nodes")) for group in plain.get("groups", ()))
         plain["paths"] = tuple(_build(PathSpec, path) for path in plain.get("paths", ()))

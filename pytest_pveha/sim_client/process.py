@@ -24,7 +24,7 @@ from pytest_pveha.inventory import InventoryFile, simulator_spec
 from pytest_pveha.inventory.hardware import Operator, Switch
 from pytest_pveha.inventory.power import controls
 from pytest_pveha.inventory.rules import named_switches
-from pytest_pveha.inventory.simulated import speaks_tls
+from pytest_pveha.inventory.simulated import served_probes, speaks_tls
 from pytest_pveha.inventory.workload import Probe
 from pytest_pveha.record.open_runs import open_runs
 from pytest_pveha.sim_client.clock import SiteClock, stop_site
@@ -178,21 +178,34 @@ def _completed(inventory: InventoryFile, runtime: Path, described: dict[str, Any
             for guest in inventory.model.guests
         ],
     }
+    if inventory.model.services:
+        extra["services"] = {
+            name: {"probes": _probes(inventory, service.probes, described["services"][name], tls=False)}
+            for name, service in inventory.model.services.items()
+        }
     if inventory.model.backup is not None and described.get("pbs"):
         extra["backup"] = {"pbs": _pbs(described["pbs"], runtime)}
     supplied = inventory.supplied(extra)
     return Embedded(runtime, supplied, described["pid"], described["epoch_utc"], found, described["paced"])
 
 
-def _probes(inventory: InventoryFile, named: Sequence[Probe], ports: Sequence[int]) -> list[dict[str, Any]]:
-    """Return a guest's probes, with the ports of the simulated guest. The simulator doesn't answer pings."""
-    served = [probe for probe in named if probe.tcp or probe.http]
-    probes: list[dict[str, Any]] = [
-        {"http": {"url": f"http{'s' * speaks_tls(inventory.model, probe)}://127.0.0.1:{port}/"}}
-        if probe is not None and probe.http
-        else {"tcp": {"host": "127.0.0.1", "port": port}}
-        for port, probe in zip_longest(ports, served)
-    ]
+def _probes(
+    inventory: InventoryFile, named: Sequence[Probe], ports: Sequence[int], *, tls: bool = True
+) -> list[dict[str, Any]]:
+    """Return the probes of a guest or service, with the simulator's ports. The simulator doesn't answer pings.
+
+    A command would reach the real site, so a page takes its place.
+    """
+    probes: list[dict[str, Any]] = []
+    for port, probe in zip_longest(ports, served_probes(named)):
+        asked = probe and (probe.http or probe.command)
+        given = asked or (probe and probe.tcp)
+        pace = {key: f"{seconds:.3f} s" for key in ("timeout", "every") if (seconds := getattr(given, key, None))}
+        if asked:
+            url = f"http{'s' * (tls and speaks_tls(inventory.model, probe))}://127.0.0.1:{port}/"
+            probes.append({"http": {"url": url, **pace, **({"contains": probe.text} if probe.text else {})}})
+        else:
+            probes.append({"tcp": {"host": "127.0.0.1", "port": port, **pace}})
     return [*probes, *({"agent": True} for probe in named if probe.agent)]
 
 

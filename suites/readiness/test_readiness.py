@@ -64,3 +64,11 @@ def test_backups_are_ready(check, run):
 def test_backup_server_agrees(run):
     """The backup server itself has the backups that the cluster shows."""
     run.check(server_agrees)
+
+
+@pytest.mark.readiness
+@pytest.mark.needs(services=True)
+@pytest.mark.parametrize("check", checks_about("services"), ids=lambda check: check.name)
+def test_services_are_ready(check, run):
+    """Every service responds, and no node carries all its members or its majority."""
+    run.check(check)

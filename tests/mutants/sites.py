@@ -53,6 +53,17 @@ def nodes(count: int, **blocks: Any) -> dict[str, Any]:
 
 
 CANARIES = guests_on("pve1", "pve2", "pve3", canary=True)
+MEMBERS = [
+    {"id": f"vm:11{number}", "tier": "gold", "preferred_node": f"pve{number}", "ha": False} for number in (1, 2, 3)
+]
+"""Guests without HA, one on each node."""
+QUERY = {"command": {"run": ["pg_isready", "--host", "db.example"], "every": "2 s"}}
+SERVICES = {
+    "etcd": {"members": ["vm:111", "vm:112", "vm:113"], "needs": "majority", "rto": "20 s"},
+    "dns": {"members": ["vm:112", "vm:101"], "probes": [QUERY], "rto": "20 s"},
+    "gateway": {"members": ["vm:113", "vm:101"], "rto": "20 s"},
+}
+"""Each node holds the address of one."""
 FIVE = [f"pve{number}" for number in range(1, 6)]
 
 SITES: dict[str, Played] = {
@@ -65,6 +76,11 @@ SITES: dict[str, Played] = {
         {"guests": []},
     ),
     "web pages": played({"guests": two_on_each("vm", probes=[PAGE])}),
+    "pages with a text": played(
+        {"guests": guests_on("pve1", "pve2", "pve3", probes=[{"http": {**PAGE["http"], "contains": "In stock"}}])}
+    ),
+    "databases": played({"guests": guests_on("pve1", "pve2", "pve3", probes=[{"tcp": {"port": 5432}}, QUERY])}),
+    "services": played({"guests": [*guests_on("pve1", "pve2", "pve3"), *MEMBERS], "services": SERVICES}),
     "certificate": played({"guests": [*guests_on("pve1", probes=[SECURE_PAGE]), *two_on_each("vm")[1:]]}),
     "second best node": played(
         simulator={

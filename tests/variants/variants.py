@@ -27,6 +27,7 @@ from stretched_site import (
 from warm_start import LIMIT
 from whole_run import ROOT, Outcome
 
+from tests.mutants.sites import MEMBERS, SERVICES
 from tests.storage_sites import ISCSI, PLAIN_ZFS, REPLICATED, STORAGES
 
 SUITES = ROOT / "suites"
@@ -211,6 +212,12 @@ def guests(*homes: str, kind: str = "vm") -> list[dict[str, Any]]:
 
 
 THREE = ("pve1", "pve1", "pve2", "pve2", "pve3", "pve3")
+SLOW_GUEST = {
+    "id": "vm:103",
+    "tier": "gold",
+    "preferred_node": "pve3",
+    "probes": [{"tcp": {"port": 80, "timeout": "4 s"}}],
+}
 CEPH_SUITES = tuple(
     f"storage/test_{name}.py" for name in ("ceph_host_loss", "ceph_network", "maintenance_plus_loss", "osd_failure")
 )
@@ -439,6 +446,12 @@ VARIANTS: Sequence[Variant] = (
     Variant("ceph-stretched", *stretched_ceph(), quick=NETWORK.format("cluster")),
     Variant("on-nfs", STORAGES, {"storages": {"vault": {"type": "nfs", "server": "nas.example.org"}}}, quick=SILENT),
     Variant("on-iscsi", STORAGES, ISCSI, quick=SILENT),
+    Variant(
+        "services-and-a-slow-guest",
+        {"guests": [*guests("pve1", "pve2"), SLOW_GUEST, *MEMBERS], "services": SERVICES},
+        {"guests": [{"id": "vm:103", "answer_seconds": 1.5}]},
+        quick=f"{ROLLING}::test_rolling_reboot",
+    ),
     Variant("replicated", REPLICATED, PLAIN_ZFS, quick=f"{FAILOVER}[other-1]"),
 )  # fmt: skip
 

@@ -16,6 +16,7 @@ from pytest_pveha.judge.measures.quorum import *
 from pytest_pveha.judge.measures.resets import *
 from pytest_pveha.judge.measures.restores import *
 from pytest_pveha.judge.measures.room_latency import *
+from pytest_pveha.judge.measures.services import *
 from pytest_pveha.judge.measures.shutdown_policy import *
 from pytest_pveha.judge.measures.slowness import *
 from pytest_pveha.judge.measures.start_order import *

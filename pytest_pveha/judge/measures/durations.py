@@ -14,7 +14,17 @@ from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.guest_history import causes
 from pytest_pveha.judge.incident import begin_of, effect_of
 from pytest_pveha.judge.measured import Measured, at_least, between, seconds_down, seconds_up
-from pytest_pveha.judge.outages import LASTING, NOTICED, Outage, asked_by, hidden, outages, readdressed, timing_probes
+from pytest_pveha.judge.outages import (
+    LASTING,
+    NOTICED,
+    Outage,
+    asked_by,
+    covered_time,
+    hidden,
+    outages,
+    readdressed,
+    timing_probes,
+)
 from pytest_pveha.judge.records import SECOND, TestFacts, known
 from pytest_pveha.judge.registry import Definition, HasSid, Measure
 from pytest_pveha.record.kinds import Samples
@@ -115,7 +125,10 @@ def _probes(test: TestFacts, subject: str) -> dict[str, list[Samples]]:
 def _probe_recovery(test: TestFacts, probe: str, runs: Sequence[Samples], effect: tuple[int, int, int]) -> Recovery:
     begin, low, high = effect
     answers, limit = known(runs), test.limit(probe)
-    _good_before(probe, answers, begin, limit)
+    # an application that takes its time always has a question open, which the fault cuts short
+    patient = test.watch(probe).patience_ms is not None and asked_by(test, probe) != "tcp"
+    settled = [run for run in answers if not (patient and run.answer == "bad" and run.first < begin <= run.first_end)]
+    _good_before(probe, settled, begin, limit)
     first_bad = next((at for at, run in enumerate(answers) if run.answer == "bad" and run.last >= begin), None)
     if first_bad is None:
         raise Inconclusive(f"probe {probe} saw no outage after the fault: it does not watch what was broken")
@@ -233,7 +246,7 @@ def judge_downtime(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
         worst_gap = max(worst_gap, *(run.worst_gap for run in answers))
     if blind:
         return Measured(None, seconds_down(low), None, "s", about=blind)
-    high = _length(spans)
+    high = covered_time(spans)
     if not spans:  # an outage shorter than the gap between two answers would not have been seen
         return Measured(0, 0, seconds_up(worst_gap), "s")
     return Measured(seconds_down((low + high) // 2), seconds_down(low), seconds_up(high), "s")
@@ -306,13 +319,3 @@ def _covered(probe: str, outage: Outage) -> Outage:
         end = "start" if not outage.covered_start else "end"
         raise Inconclusive(f"probe {probe} was not asked for more than two periods at the {end} of an outage")
     return outage
-
-
-def _length(spans: list[tuple[int, int]]) -> int:
-    """Return how much time (ns) the spans cover together."""
-    total, reached = 0, None
-    for start, end in sorted(spans):
-        begin = start if reached is None else max(start, reached)
-        total += max(0, end - begin)
-        reached = end if reached is None else max(reached, end)
-    return total

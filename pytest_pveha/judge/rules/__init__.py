@@ -46,7 +46,9 @@ def _judged_by(name: str, test: TestFacts) -> list[ClaimVerdict]:
     results: list[ClaimVerdict] = []
     try:
         for breach in RULES[name].check(test):
-            if isinstance(breach, Finding):
+            if isinstance(breach, ClaimVerdict):
+                results.append(breach)
+            elif isinstance(breach, Finding):
                 results.append(_result(name, breach))
             else:
                 found = (breach.code or code)(breach.subject, breach.why, count=breach.count)
@@ -67,10 +69,11 @@ def _result(name: str, found: Finding, count: int = 1) -> ClaimVerdict:
 
 def is_cause(broken: ClaimVerdict) -> bool:
     """Return whether a reason should name this breach first, because it causes other findings."""
-    return broken.verdict == "rejected" and RULES[broken.measure].cause
+    return broken.verdict == "rejected" and broken.measure in RULES and RULES[broken.measure].cause
 
 
 def without_echoes(broken: Sequence[ClaimVerdict]) -> list[ClaimVerdict]:
     """Return the breaches that a reason should name. A guest's second process also starts and ends, unasked."""
     certain = {(claim.measure, claim.subject) for claim in broken if claim.verdict == "rejected"}
-    return [claim for claim in broken if (RULES[claim.measure].echo_of, claim.subject) not in certain]
+    echoes = {name: rule.echo_of for name, rule in RULES.items()}
+    return [claim for claim in broken if (echoes.get(claim.measure), claim.subject) not in certain]

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
+from pytest_pveha.judge.claims import ClaimVerdict
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.terms.finding import Code, Finding, Level, define
 
@@ -25,8 +26,11 @@ class NoSubject(Exception):
     """The test has nothing that the rule is about."""
 
 
-Check = Callable[[TestFacts], Iterator[Breach | Finding]]
-"""Yields what breaks the rule; a finding counts once. Raises Inconclusive if the journal can't tell, and NoSubject."""
+Check = Callable[[TestFacts], Iterator[Breach | Finding | ClaimVerdict]]
+"""Yields what breaks the rule, where a finding counts once; or the results of a measure that it claims for every test.
+
+Raises Inconclusive if the journal can't tell, and NoSubject.
+"""
 
 
 @dataclass(frozen=True, slots=True)

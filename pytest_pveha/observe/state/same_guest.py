@@ -121,10 +121,10 @@ def _shown(observer: Observer, page: Page) -> tuple[frozenset[str], str] | None:
     """Return the page's texts and whose certificate its server has; None if it doesn't answer as it should."""
     clock = observer.site.clock
     try:
-        answer = page.get(clock, clock.deadline(GUEST_TIMEOUT))
+        answer = page.get(clock, clock.deadline(max(GUEST_TIMEOUT, page.timeout or 0)))
     except SiteError:
         return None
-    if answer.status != page.expect:
+    if answer.status != page.expect or page.contains.encode() not in answer.body:
         return None
     return texts_of(answer.body.decode(errors="replace")), issued_to(answer.certificate, clock.now().utc / SECOND)
 

@@ -22,6 +22,7 @@ class AgentProbe:
 
     what = "agent"
     every = EVERY
+    timeout = None
 
     def __init__(self, observer: Observer, sid: str) -> None:
         self._observer = observer

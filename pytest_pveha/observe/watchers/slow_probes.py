@@ -9,7 +9,7 @@ from pytest_pveha.clock import SECOND, Task
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.agents import AgentProbe
-from pytest_pveha.observe.watchers.applications import EchoProbe, PageProbe
+from pytest_pveha.observe.watchers.applications import CommandProbe, ConnectProbe, EchoProbe, PageProbe
 from pytest_pveha.observe.watchers.streaks import Streaks
 
 
@@ -29,8 +29,12 @@ class SlowProbe(Protocol):
         """How it is asked."""
 
     @property
-    def every(self) -> int:
-        """Seconds between two questions. An answer must take less than twice as long, or there would be gaps."""
+    def every(self) -> float:
+        """Seconds between two questions, unless an answer takes longer."""
+
+    @property
+    def timeout(self) -> float | None:
+        """Seconds that an answer may take; None if that is less than two periods anyway."""
 
     def ask(self) -> tuple[str, str]:
         """Return ``good``, ``bad``, or ``unknown`` if it could not be asked; and more about it, or an empty text."""
@@ -41,6 +45,8 @@ def slow_probes(observer: Observer, guest: Guest) -> list[SlowProbe]:
     return [
         *([AgentProbe(observer, guest.sid)] if guest.agent else []),
         *(PageProbe(observer, guest.sid, page, number) for number, page in enumerate(guest.pages, 1)),
+        *(CommandProbe(observer, guest.sid, client, number) for number, client in enumerate(guest.clients, 1)),
+        *(ConnectProbe(observer, guest.sid, port, number) for number, port in enumerate(guest.slow_ports, 1)),
         *(EchoProbe(observer, guest.sid, host) for host in guest.hosts),
     ]
 
@@ -68,10 +74,10 @@ class SlowProbes:
         for probe in probes:
             if probe.name in self._asked:
                 continue
-            period = probe.every * SECOND
+            period = round(max(probe.every, probe.timeout or 0) * SECOND)
             names = {"probe": probe.name, "subject": probe.subject, "what": probe.what}
             streaks = Streaks(self._observer.write, period, apart=2 * period, **names)  # the judge allows no wider gap
-            streaks.expect(probe.name)
+            streaks.expect(probe.name, probe.timeout)
             self._good[probe.name] = None
             task = self._observer.site.clock.spawn(
                 probe.name.replace(":", "-"),
@@ -79,6 +85,11 @@ class SlowProbes:
             )
             self._asked[probe.name] = probe, streaks, task
             self._names.setdefault(probe.subject, []).append(probe.name)
+
+    @property
+    def starting(self) -> bool:
+        """Whether a probe with a timeout of its own still waits for its first answer."""
+        return any(probe.timeout and name not in self._saw for name, (probe, _, _) in self._asked.items())
 
     def good_since(self, sid: str) -> int | None:
         """Since which question (mono ns) all probes of the guest answered well; None while one does not."""
@@ -116,5 +127,5 @@ class SlowProbes:
             (self._silent.add if answer == "bad" else self._silent.discard)(probe.name)
             before = self._good[probe.name]
             self._good[probe.name] = None if answer != "good" else asked if before is None else before
-            due = max(due + probe.every * SECOND, clock.now().mono)
+            due = max(due + round(probe.every * SECOND), clock.now().mono)
             clock.sleep_until(due)

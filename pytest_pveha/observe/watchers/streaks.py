@@ -87,10 +87,11 @@ class Streaks:
         self._what = what
         self._streaks: dict[str, Streak] = {}
 
-    def expect(self, name: str) -> None:
-        """The probe will be asked, so that claims can be about it."""
+    def expect(self, name: str, timeout: float | None = None) -> None:
+        """The probe will be asked, so that claims can be about it. ``timeout`` is in seconds, if it has its own."""
         probe, subject = self._probe.format(name), self._subject.format(name)
-        WatchLine(probe, subject, self._what, self._period // 1_000_000).write_to(self._write)
+        patience = None if timeout is None else round(timeout * 1000)
+        WatchLine(probe, subject, self._what, self._period // 1_000_000, patience).write_to(self._write)
 
     def add(self, name: str, answer: str, asked: int, ended: int, saw: str = "") -> None:
         """The probe was asked, and the answer is ``good``, ``bad`` or ``unknown``; ``saw`` says more about it."""

@@ -148,7 +148,8 @@ class World(Hosting):
         """The page that the guest's application shows. Its last line differs with each second."""
         guest = self.guests[vmid]
         page = (
-            f"<html><head><title>{guest.name}</title></head>\n<body><h1>This is {guest.name}</h1>\n"
+            f"<html><head><title>{guest.name}</title></head>\n<body><h1>This is {guest.name}</h1>"
+            f"{' '.join(guest.spec.texts)}\n"
             f"<p>Served at {self.timeline.now // SECOND}</p></body></html>\n"
         )
         return self.points.ask("page", page, guest)

@@ -63,8 +63,8 @@ def test_a_rule_does_not_judge_runs_from_before_it(monkeypatch: pytest.MonkeyPat
         assert ("relapses" in measures, "late_returns" in measures) == (version > SINCE, True)
 
 
-WITHOUT_SUBJECT = {"forgotten_writes", "reboots_from_inside"}
-"""The builder's run has no canary, and no guest reboots in it."""
+WITHOUT_SUBJECT = {"forgotten_writes", "late_services", "reboots_from_inside"}
+"""The builder's run has no canary and no service, and no guest reboots in it."""
 
 
 def test_a_good_run_meets_every_rule() -> None:
@@ -127,7 +127,7 @@ def test_no_rule_accepts_a_journal_that_does_not_describe_the_site() -> None:
     claims = judged(without(accepted_run(), "scene"))["claims"]
     verdicts = {claim["measure"]: claim["verdict"] for claim in claims if claim["measure"] in RULES}
     assert verdicts == {
-        **dict.fromkeys(RULES.keys() - {"reboots_from_inside"}, "inconclusive"),
+        **dict.fromkeys(RULES.keys() - {"late_services", "reboots_from_inside"}, "inconclusive"),
         "harm_found_by_audits": "accepted",
     }
 

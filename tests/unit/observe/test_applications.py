@@ -148,3 +148,18 @@ def test_without_ping_it_is_unknown(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     answer, why = EchoProbe(OBSERVER, "vm:101", Host("192.0.2.1")).ask()
     assert answer == "unknown"
     assert why.endswith("install iputils-ping")
+
+
+@pytest.mark.parametrize(("body", "answer"), [("Größe 42", "good"), ("Back soon", "bad")])
+def test_a_page_must_contain_its_text(body: str, answer: str) -> None:
+    with serving(f"HTTP/1.1 200 OK\r\n\r\n<p>{body}</p>".encode()) as (port, _):
+        page = Page(f"http://127.0.0.1:{port}/", 200, contains="Größe")
+        assert PageProbe(OBSERVER, "vm:101", page, 1).ask()[0] == answer
+
+
+def test_a_page_has_its_own_timeout() -> None:
+    with serving(None) as (port, _):
+        began = OBSERVER.site.clock.deadline(applications.APPLICATION_TIMEOUT)
+        page = Page(f"http://127.0.0.1:{port}/", 200, timeout=0.1)
+        assert PageProbe(OBSERVER, "vm:101", page, 1).ask() == ("bad", "no answer")
+        assert not began.expired()
