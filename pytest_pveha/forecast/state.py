@@ -12,7 +12,7 @@ from pytest_pveha.errors import SiteError, Unreachable
 from pytest_pveha.forecast.placement import HaState
 from pytest_pveha.forecast.scheduler import BASIC, STATIC, Load, Size
 from pytest_pveha.handles import corosync
-from pytest_pveha.handles.cluster import GuestRow, Manager, Membership, NodeLoad, QuorumDevice
+from pytest_pveha.handles.cluster import MAX_WORKERS, GuestRow, Manager, Membership, NodeLoad, QuorumDevice
 from pytest_pveha.handles.guest_devices import Hardware
 from pytest_pveha.handles.replication import Job, Status
 from pytest_pveha.handles.site import Site
@@ -111,7 +111,7 @@ class ClusterState:
     def workers(self) -> int:
         """How many guests an LRM starts at a time."""
         workers = str(self._options.get("max_workers", ""))
-        return int(workers) if workers.isdecimal() and int(workers) else 4
+        return int(workers) if workers.isdecimal() and int(workers) else MAX_WORKERS
 
     @cached_property
     def start_tasks(self) -> dict[str, int]:

@@ -39,6 +39,7 @@ _HARDWARE_CLOCK = printed("cat", "/sys/class/rtc/rtc0/since_epoch")
 
 
 _PINNED = whatever_printed("cat", _NEXT, _PIN)
+_KERNELS = _RUNNING, _INSTALLED, _PINNED
 _ADJUSTED = whatever_printed("cat", "/etc/adjtime")
 
 
@@ -126,9 +127,14 @@ def _escaped(name: str) -> str:
     return re.sub(r"[^A-Za-z0-9:_.]", lambda letter: f"\\x{ord(letter[0]):02x}", name)
 
 
+def running_kernel(node: Node, deadline: Deadline) -> str:
+    """The kernel that the node runs. It is the command of ``kernels``, so that a pass sends only one."""
+    return node.ask_all(deadline, *_KERNELS).of(_RUNNING).strip()
+
+
 def kernels(node: Node, deadline: Deadline) -> tuple[str, str]:
     """The kernel that the node runs, and the one that its next boot takes: a pinned one, or the newest."""
-    replies = node.ask_all(deadline, _RUNNING, _INSTALLED, _PINNED)
+    replies = node.ask_all(deadline, *_KERNELS)
     installed = _KERNEL.findall(replies.of(_INSTALLED))
     if not installed:
         raise ProtocolError(f"node {node.name}: there is no kernel in /boot")

@@ -26,6 +26,9 @@ from pytest_pveha.wire.pve_api import PveApi, Reply, api_path
 FRESH = 30
 """Seconds after which PVE considers a status timestamp old (pve-ha-manager API2/HA/Status.pm)."""
 
+MAX_WORKERS = 4
+"""How many guests an LRM starts or migrates at a time by default (datacenter.cfg(5))."""
+
 FFSPLIT = "Fifty-Fifty split"
 """What corosync-qdevice calls its algorithm ffsplit. Any other one is a kind of lms (recorded on corosync 3.1.7)."""
 
@@ -504,12 +507,12 @@ class Cluster:
         return {"shutdown_policy": "conditional", **parts}
 
     def max_workers(self, deadline: Deadline | None = None) -> int:
-        """Return how many guests an LRM starts or migrates at a time (datacenter.cfg(5): default 4).
+        """Return how many guests an LRM starts or migrates at a time.
 
         Raises:
             ProtocolError: the setting isn't a number.
         """
-        workers = self.options(deadline, "max_workers").get("max_workers", "4")
+        workers = self.options(deadline, "max_workers").get("max_workers", str(MAX_WORKERS))
         if not isinstance(workers, str) or not workers.isdecimal() or not int(workers):
             raise ProtocolError(f"GET /cluster/options: max_workers is {workers!r}, expected a number")
         return int(workers)

@@ -25,7 +25,8 @@ _HIDDEN = "not seeing messages from other users and the system"
 _JOURNALCTL = ("journalctl", "-o", "short-unix", "--no-pager")
 OURS = "pytest-pveha"
 """The identifier of our own lines."""
-_ON_DISK, _SETTINGS = "/var/log/journal", "/etc/systemd/journald.conf"
+_IN_MEMORY, _SETTINGS = "/run/log/journal", "/etc/systemd/journald.conf"
+_MACHINE_ID = re.compile(r"[0-9a-f]{32}")
 _CURSOR = re.compile(r"-- cursor: (\S+)$")
 CHANGING = re.compile(r"\b0x[0-9a-f]+\b|\b[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}\b|\b[0-9a-f]{12,}\b|\d+", re.I)
 """What differs between two lines of one kind: numbers, addresses and ids."""
@@ -96,11 +97,17 @@ def read_and_mark(node: Node, text: str, deadline: Deadline, begin: float | Mark
     return before, Marker(text, cursor, written, ahead)
 
 
+def in_memory(node: Node, deadline: Deadline | None = None) -> bool:
+    """Return whether journald writes to memory only. It removes its folder in /run once it writes to disk."""
+    result = node.ssh.run(quote("ls", _IN_MEMORY), deadline=deadline, reads=True)
+    return any(map(_MACHINE_ID.fullmatch, result.stdout.decode(errors="replace").split()))
+
+
 def _why(node: Node, lost: Marker, deadline: Deadline) -> str:
     """Return why a journal no longer has that line, and what to do about it."""
     if journal_begins(node, deadline) < lost.at:
         return "it has older lines, so a file of it is damaged; `journalctl --verify` there names it"
-    if node.ssh.run(quote("test", "-d", _ON_DISK), deadline=deadline, reads=True).exit_status == 0:
+    if not in_memory(node, deadline):
         return f"its older lines were deleted; raise SystemMaxUse in {_SETTINGS} there, and free space in /var"
     return (
         f"it is kept in memory only; set Storage=persistent in {_SETTINGS} there, then type `systemctl restart "

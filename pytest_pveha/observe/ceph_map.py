@@ -9,6 +9,7 @@ documentation, "Configuring Monitor/OSD Interaction" and "ceph-mgr administrator
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack
 from typing import TypeVar
@@ -155,6 +156,8 @@ def settled(observer: Observer, ask: Callable[[], CephStatus] | None = None) -> 
                 passing = latest.inactive or (latest.clean and answer.verdict == "cant_tell")
                 if not passing or deadline.expired():
                     return latest, answer
+                if latest.clean and not observer.has_listeners:  # nothing can be told sooner, and nobody needs a look
+                    clock.sleep(max(0, math.ceil(SETTLED - observer.ceph_memory.unchanged_for(latest.epoch)) - 1))
             waiting.enter_context(observer.waiting())
             clock.sleep(1.0)
             observer.look()  # witnesses must not be without a look for long

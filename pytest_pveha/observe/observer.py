@@ -164,12 +164,17 @@ class Observer:
         if listener in self._listeners:
             self._listeners.remove(listener)
 
+    @property
+    def has_listeners(self) -> bool:
+        """Whether any listener depends on regular looks."""
+        return bool(self._listeners)
+
     def look(self) -> View:
         """Ask one endpoint for the membership and for the HA manager's status: two reads.
 
         Listeners measure and guard, so neither their view nor their own questions come from a pass.
         """
-        with no_pass() if self._listeners else nullcontext():
+        with no_pass() if self.has_listeners else nullcontext():
             return self._look()
 
     def _look(self) -> View:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import SiteError
+from pytest_pveha.handles.boot import running_kernel
 from pytest_pveha.handles.cluster import Manager
 from pytest_pveha.handles.guest import Guests, Nodes
 from pytest_pveha.handles.node import Node
@@ -177,13 +178,13 @@ def same_version(nodes: Nodes) -> Condition:
         asked = nodes.tried(
             lambda node: (
                 site.cluster.versions(site.clock.deadline(READ), node.name),
-                node.command(None, "uname", "-r"),
+                running_kernel(node, site.clock.deadline(READ)),
             )
         )
         for name, answer in asked.items():
             if isinstance(answer, SiteError):
                 return cant_tell(str(answer))
-            version, kernel = answer[0], answer[1].strip()
+            version, kernel = answer
             if not version or not kernel:
                 return cant_tell(f"{name} names no version")
             versions[name] = f"{version}, kernel {kernel}"

@@ -17,6 +17,7 @@ from pytest_pveha.clock import Clock, LiveClock
 from pytest_pveha.errors import PvehaError, SiteError, UnsafeTarget
 from pytest_pveha.faults.safety.dry_run import DryRun
 from pytest_pveha.faults.shutdown import CleanPowerOff
+from pytest_pveha.handles.cluster import MAX_WORKERS
 from pytest_pveha.history import History, plain
 from pytest_pveha.inventory import InventoryFile, consent_refusal
 from pytest_pveha.judge.coverage import plain_role
@@ -65,9 +66,6 @@ from pytest_pveha.terms.finding import Finding
 from pytest_pveha.whole_files import rewrite
 
 DAY = 86400.0
-
-USUAL_WORKERS = 4
-"""The number of guests that a node starts at a time by default (pvesh get /cluster/options, max_workers)."""
 
 TARGETS = {
     "victim": "role",
@@ -190,7 +188,7 @@ def _finds_its_scene(test: SuiteTest, scene: PlanScene) -> bool:
     if "idle" in test.fixtures:
         return any(not guests_on[node] for node in scene.nodes)
     if "max_workers" in test.fixtures:
-        return max(guests_on.values(), default=0) > USUAL_WORKERS * (len(scene.nodes) - 1)
+        return max(guests_on.values(), default=0) > MAX_WORKERS * (len(scene.nodes) - 1)
     return bool(guests_on) or not {"residents", "stranded"} & test.fixtures
 
 

@@ -218,9 +218,7 @@ ANSWERS: dict[str, Point] = {
     ),
     "pool_min_size": _point("a pool's min_size", "pool"),
     "failure_domain": _point("what a pool's CRUSH rule keeps apart: osd, host or room", "pool"),
-    "osd_patience": _point(
-        "seconds until an OSD is missed; silent: it does not even refuse connections", "osd", "silent"
-    ),
+    "heartbeat_grace": _point("osd_heartbeat_grace in seconds"),
     "osd_healthy": _point("whether an OSD that runs hears enough others to say that it is there", "osd"),
     "group_peers": _point("whether a placement group finds itself again", "group"),
     "backfills": _point("whether lost copies are made again"),

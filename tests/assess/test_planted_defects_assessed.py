@@ -15,6 +15,7 @@ NOT_IN_THE_CLUSTER = {
     "stays-off-after-outage": "a BMC has that setting",
     "backup-owner-wrong": "only the backup server knows the owner",
     "bmc-unreachable": "it is about a BMC",
+    "fence-tool-missing": "it is about the way to a BMC",
     "bmc-cables-swapped": "it is about a BMC",
     "operator-never-answers": "it is about a person",
     "failback-forgotten": "only an inventory says that the guest should return",
@@ -38,6 +39,9 @@ OTHER_CODES = {
     "copies-share-a-host": ("ceph-failure-domain", "ceph for guests"),
     "restore-key-missing": ("restore-key", "backups"),
     "health-muted": ("ceph-mutes", "ceph for guests"),
+    "max-workers-one": ("max-workers", "crowded node"),
+    "journal-in-memory": ("journal-on-disk", ""),
+    "osd-grace-too-long": ("ceph-heartbeat-grace", "ceph for guests"),
     "links-on-one-card": ("corosync-one-nic", "two links"),
 }
 """Defects that a destructive test was written for, and that a check names too: its code, and the site."""

@@ -438,6 +438,7 @@ def test_healthy(bench: Bench) -> None:
         "three OSDs": foretold(bench.without(0, 1, 2)),
     })  # fmt: skip
     assert shell.down_out_interval(bench.site.nodes["ceph2"], bench.soon()) == DOWN_OUT
+    assert shell.heartbeat_grace(bench.site.nodes["ceph2"], bench.soon()) == 20
     shapes = {}
     for command in ASKED:
         _, out, _ = bench.run("ceph1", *shell.words(*command.split(), "-f", "json", patience=30))

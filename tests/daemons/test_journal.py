@@ -14,7 +14,7 @@ from pytest_pveha.clock import Clock, Deadline, LiveClock
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles import system, watchdog
 from pytest_pveha.handles.connect import connect
-from pytest_pveha.handles.logs import read_and_mark, whole_journal
+from pytest_pveha.handles.logs import in_memory, read_and_mark, whole_journal
 from pytest_pveha.handles.node import JournalLine, Node
 from pytest_pveha.handles.power_offs import power_offs
 from pytest_pveha.inventory import load
@@ -280,6 +280,19 @@ def test_which_watchdog(node: Node) -> None:
         eventually(lambda: node.units.listed("watchdog-mux*", ample()) == [], what="systemd has forgotten it")
     assert watchdog.identity(node, ample()) == "iTCO_wdt"
     assert node.watchdog_has_clients(ample()) is False
+
+
+@pytest.mark.daemons
+def test_a_journal_in_memory_is_told_from_one_on_disk(node: Node) -> None:
+    """Also if /var/log/journal exists."""
+    setting = "/etc/systemd/journald.conf.d/storage.conf"
+    node.act(ample(), "mkdir", "-p", "/etc/systemd/journald.conf.d", "/var/log/journal")
+    for storage in ("volatile", "persistent"):
+        node.act(ample(), "tee", setting, input=f"[Journal]\nStorage={storage}\n")
+        node.act(ample(), "systemctl", "restart", "systemd-journald")
+        node.act(ample(), "journalctl", "--flush")
+        assert in_memory(node) is (storage == "volatile")
+    node.act(ample(), "rm", setting)
 
 
 @pytest.mark.daemons

@@ -103,11 +103,17 @@ def mon_in_quorum(node: Node, deadline: Deadline | None = None) -> bool:
 
 
 def down_out_interval(node: Node, deadline: Deadline) -> float:
-    """Return the seconds after which a down OSD is marked out; 0 means never (mon_osd_down_out_interval).
+    """Return the seconds after which a down OSD is marked out; 0 means never."""
+    return _seconds(node, deadline, "mon_osd_down_out_interval")
 
-    Asks the leading mon, because ``ceph config get`` ignores the mon's ceph.conf (seen on 16.2.15).
-    """
-    key = "mon_osd_down_out_interval"
+
+def heartbeat_grace(node: Node, deadline: Deadline) -> float:
+    """Return the seconds for which an OSD must be silent before the mons call it down."""
+    return _seconds(node, deadline, "osd_heartbeat_grace")
+
+
+def _seconds(node: Node, deadline: Deadline, key: str) -> float:
+    """Ask the leading mon, because ``ceph config get`` ignores the mon's ceph.conf (seen on 16.2.15)."""
     command = ("tell", f"mon.{mons(node, deadline).leader}", "config", "get", key)
     interval = _object(node, deadline, *command).word(key)
     if not interval.isdigit() or len(interval) > 9:

@@ -249,7 +249,7 @@ def second_loss_hangs(site: Site) -> None:
     site="ceph for guests",
 )
 def osd_grace_too_long(site: Site) -> None:
-    site.replace("osd_patience", lambda seconds, osd, silent: seconds * 10 if silent else seconds)
+    site.replace("heartbeat_grace", lambda seconds: seconds * 10)
 
 
 @defect(

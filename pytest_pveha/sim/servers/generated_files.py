@@ -38,11 +38,13 @@ SYSRQ = "/proc/sysrq-trigger"
 """Accepts root's commands to the kernel, whatever kernel.sysrq says (kernel docs, admin-guide/sysrq)."""
 _POOLS = "/proc/spl/kstat/zfs"
 """A folder that exists once the kernel's ZFS module is loaded."""
+_JOURNAL_IN_MEMORY = "/run/log/journal"
+"""Has a folder with the machine's id unless journald writes to disk (systemd-journald.service(8))."""
 _OF_USER = re.compile(r"<(\S+@\S+)> (.*)")
 _FOLDERS = frozenset(
     {
         "/", "/boot", "/etc", "/etc/pve", "/etc/pve/ha", "/etc/corosync", "/proc", "/run", "/run/systemd/system",
-        "/root", "/tmp",
+        "/root", "/tmp", _JOURNAL_IN_MEMORY,
     }
 )  # fmt: skip
 
@@ -161,8 +163,6 @@ def is_folder(facts: Facts, path: str) -> bool:
     path = path.rstrip("/") or "/"
     if path == "/run/watchdog-mux.active":
         return facts.node.watchdog_active
-    if path == "/var/log/journal":
-        return facts.world.points.ask("journal_on_disk", True, facts.node)
     if path == _POOLS:
         return any(store.kind == "zfs" for store in facts.world.storages)
     nodes = {f"/etc/pve/nodes/{name}" for name in facts.world.nodes}
@@ -171,6 +171,8 @@ def is_folder(facts: Facts, path: str) -> bool:
 
 def names(facts: Facts, path: str) -> list[str]:
     """Return the generated files in the folder, sorted."""
+    if path == _JOURNAL_IN_MEMORY:
+        return [] if facts.world.points.ask("journal_on_disk", True, facts.node) else [f"{facts.node.nodeid:032x}"]
     within = path.rstrip("/") + "/"
     there = (*_always(facts), *_FOLDERS, *(f"/etc/pve/nodes/{name}" for name in facts.world.nodes))
     return sorted({name.removeprefix(within).partition("/")[0] for name in there if name.startswith(within)} - {""})

@@ -84,6 +84,7 @@ def whole(state: str = "whole") -> Told:
     told["/cluster/ceph/flags"] = [{"name": "noout", "value": 0}, {"name": "nodown", "value": 0}]
     told["/nodes/ceph1/ceph/mon"] = [{"name": f"ceph{n}", "host": f"ceph{n}"} for n in (1, 2, 3)]
     told["/nodes/ceph1/ceph/mds"] = []
+    told["tell mon.ceph1 config get osd_heartbeat_grace"] = {"osd_heartbeat_grace": "20"}
     told["/cluster/ceph/metadata"] = {"osd": []}
     told["/nodes/ceph1/ceph/osd"] = {"root": {"name": "default", "type": "root", "children": []}}
     return told
@@ -189,6 +190,14 @@ def nothing(told: Told) -> None:
 
 
 # --- what is asked of it ---------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(("grace", "verdict"), [("10", "yes"), ("20", "yes"), ("60", "no")])
+def test_a_heartbeat_grace_above_the_default_warns(grace: str, verdict: str) -> None:
+    def raised(told: Told) -> None:
+        told["tell mon.ceph1 config get osd_heartbeat_grace"]["osd_heartbeat_grace"] = grace
+
+    assert answer(CHECKS["ceph-heartbeat-grace"], raised)[0] == verdict
 
 
 @pytest.mark.parametrize("name", [name for name in CHECKS if name not in ("ceph-spare-place", "ceph-maintenance")])

@@ -9,6 +9,7 @@ import pytest
 from pytest_pveha.readiness.cephfs import standby_mds
 from pytest_pveha.readiness.defaults import ha_coverage, shutdown_policy, softdog
 from pytest_pveha.readiness.maintenance import spare_votes
+from pytest_pveha.readiness.tuning import journal_on_disk, max_workers
 from tests.unit.readiness.design_site import DesignSite
 
 
@@ -46,6 +47,24 @@ def test_softdog_warns() -> None:
     assert site.found(softdog) == [("softdog", "?", "")]
     site.outputs["n2"]["watchdog-mux"] = "Watchdog driver 'Software Watchdog', version 0\n"
     assert [(one.level, one.fields) for one in site.findings(softdog)] == [("warning", {"nodes": ["n2"]})]
+
+
+@pytest.mark.parametrize(("workers", "guests", "warned"), [(None, 9, False), (1, 2, False), (1, 3, True), (3, 7, True)])
+def test_a_lowered_max_workers_warns_if_guests_must_wait(workers, guests, warned) -> None:
+    site = DesignSite()
+    site.replies["/cluster/options"] = {"max_workers": workers} if workers else {}
+    for number in range(guests):
+        site.guest(f"vm:{101 + number}", "n1")
+    assert site.found(max_workers) == ([("max-workers", "warning", "n1")] if warned else [])
+
+
+def test_a_journal_in_memory_warns() -> None:
+    site = DesignSite(2)
+    site.outputs["n1"]["/run/log/journal"] = ""
+    site.outputs["n2"]["/run/log/journal"] = f"{'a1' * 16}.a-namespace\n"
+    assert site.found(journal_on_disk) == []
+    site.outputs["n2"]["/run/log/journal"] = f"{'a1' * 16}\n"
+    assert [(one.level, one.fields) for one in site.findings(journal_on_disk)] == [("warning", {"nodes": ["n2"]})]
 
 
 STOPS = [("maintenance-quorum", "warning", "")]

@@ -5,10 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 from pytest_pveha.sim.world.ceph import Ceph
+from pytest_pveha.sim.world.ceph.osds import GRACE
 from pytest_pveha.sim.world.ceph.wires import CLUSTER, NETWORKS, PUBLIC
 
 _DEFAULTS = {
-    "osd_heartbeat_grace": "20",
+    "osd_heartbeat_grace": str(GRACE),
     "osd_heartbeat_interval": "6",
     "mon_osd_down_out_interval": "600",
     "mon_osd_min_down_reporters": "2",
@@ -40,6 +41,8 @@ def entries(ceph: Ceph) -> list[dict[str, Any]]:
     if ceph.spec.down_out_seconds != 600:
         value = str(round(ceph.spec.down_out_seconds))
         rows.append({**row, "name": "mon_osd_down_out_interval", "value": value})
+    if ceph.osd_map.grace != GRACE:
+        rows.append({**row, "section": "global", "name": "osd_heartbeat_grace", "value": str(ceph.osd_map.grace)})
     return rows
 
 

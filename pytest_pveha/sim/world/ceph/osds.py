@@ -23,7 +23,8 @@ if TYPE_CHECKING:
 REFUSED, SILENT = "refused", "silent"
 _REPORTERS = 2
 _NOTICED = {REFUSED: (0.6, 1.3), SILENT: (20.5, 26.5)}
-"""How many times as long a silent OSD is waited for where a defect makes it so."""
+"""Seconds until the mons call an OSD down, with the default of osd_heartbeat_grace."""
+GRACE = 20
 REPORTED = (3.5, 5.0)
 """Seconds until the other OSDs have told newly elected mons which ones they miss (osd_mon_report_interval)."""
 _BEACON = 900.0
@@ -82,10 +83,16 @@ class Osds:
             what = f"{osd.name} is missed ({watching})"
             osd.noticed = self._ceph.world.timeline.after(seconds, lambda: self._noticed(osd), what)
 
+    @property
+    def grace(self) -> int:
+        """osd_heartbeat_grace."""
+        return self._ceph.world.points.ask("heartbeat_grace", GRACE)
+
     def _patience(self, osd: Osd) -> float:
         """Return the seconds until the mons call the OSD down. The others miss it from the start, even without mons."""
         seconds = self._once(f"{osd.host} {osd.fault}", _NOTICED[osd.fault])
-        seconds = self._ceph.world.points.ask("osd_patience", seconds, osd, osd.fault == SILENT)
+        if osd.fault == SILENT:
+            seconds += self.grace - GRACE
         missed = (self._ceph.world.timeline.now - osd.fault_since) / SECOND
         return max(seconds - missed, self._once("reports", REPORTED)) if missed else seconds
 
