@@ -17,6 +17,7 @@ site:
   name: example-prod          # reports go to reports/example-prod/
   version: "9.1"              # what you believe to run; in quotes. The gate compares it with every node
   # notify: [/usr/local/bin/tell-team]   # called before each loss of a node; PVEHA_NODE and PVEHA_FAULT say which
+  # notify_verdict: true                 # also called at the end of a run, with PVEHA_VERDICT
 
 # ------------------------------------------------------------------------------------------------------- the cluster
 cluster:
@@ -172,6 +173,7 @@ objectives:
   scenarios:
     power_loss_of_one_node:
       gold: {rto: 5 min}
+  alert_within: 2 min         # from a failure until its alert
   restore_rto: 1 h            # from asking for a restore until the guest answers
   fence_margin: 20 s          # least time between a node's death and the takeover of its guests
   rtt: 5 ms                   # sites in two rooms: round trip between them, 99 of 100; to the quorum device 100 ms
@@ -226,6 +228,12 @@ replication:                  # ZFS replication jobs
   #   - {name: return, text: "put the rule back (chapter 6)", back: true}
 
 # -------------------------------------------------------------------------------------------------------- the people
+# Each fault must raise an alert here. For Zabbix, Checkmk or a mailbox, name a command that lists the alerts instead.
+alerts:
+  alertmanager:
+    url: http://monitor.example.org:9093
+    filter: ['severity=~"critical|warning"']
+
 organisation:
   runbook: runbook.md         # its checksum goes into the evidence
   acknowledged_by: Platform team

@@ -19,6 +19,7 @@ from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.identity import BMC, own_bmc
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import one_pass
+from pytest_pveha.planning.alerts import ask_alerts
 from pytest_pveha.planning.answer import PreflightAnswer, answer_to
 from pytest_pveha.planning.documents import ask_papers
 from pytest_pveha.planning.losses import ask_losses
@@ -65,6 +66,7 @@ def ask_site(inventory: InventoryFile) -> Generator[PreflightAnswer, None, None]
                 yield PreflightAnswer("cant_tell", title, "not run, because no API endpoint responded")
         with one_pass(site.clock):
             yield from ask_backups(observer)
+        yield from ask_alerts(site)
         yield from ask_papers(inventory, date_of(site.clock), partial(declared_key, inventory))
 
 

@@ -43,6 +43,10 @@ def run(options: argparse.Namespace) -> int:
 
     site = load(options.inventory)
     model = site.model
+    if model.alerts is not None:
+        from pytest_pveha.planning.alerts import check_expected
+
+        check_expected(site)
     row("inventory", f"{options.inventory}: valid, sha256 {site.sha256}")
     kind = "SIMULATED: no real system is touched" if site.simulated else "real"
     row("site", f"{site.name} ({kind}), cluster {model.cluster.name}")

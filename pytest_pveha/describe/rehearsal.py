@@ -51,6 +51,7 @@ def rehearsal(written: Mapping[str, Any], simulator: Mapping[str, Any] | None) -
         "services": {name: _guest(service) for name, service in written.get("services", {}).items()},
         **{name: written[name] for name in _KEPT if name in written},
         "backup": _backup(written.get("backup", {}), block),
+        "alerts": {key: value for key, value in written.get("alerts", {}).items() if key == "every"},
         "consent": _without(written.get("consent", {}), "approval"),
         "evidence": _without(written.get("evidence", {}), "signing_key", "signer"),
         "simulator": block,

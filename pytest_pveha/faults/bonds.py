@@ -24,6 +24,7 @@ class BondMemberLoss(Fault):
     """
 
     kind = "bond-member-loss"
+    alert_topic = "bond"
     family = "network"
     spares_guests = True
     danger = Danger.NETWORK

@@ -45,6 +45,8 @@ class OsdKilled(Fault):
     """
 
     kind = "osd-killed"
+    alert_topic = "ceph"
+    is_fleeting = True
     family = "storage"
     danger = Danger.STORAGE
     undo = (
@@ -109,6 +111,7 @@ class OsdLost(Fault):
     """
 
     kind = "osd-lost"
+    alert_topic = "ceph"
     family = "storage"
     danger = Danger.STORAGE
     undo = OsdKilled.undo
@@ -165,6 +168,7 @@ class CephNetworkCut(Fault):
     """
 
     kind = "ceph-network-cut"
+    alert_topic = "ceph"
     family = "network"
     danger = Danger.NETWORK
     undo = (
@@ -341,6 +345,7 @@ class NooutSet(Fault):
     """
 
     kind = "noout"
+    is_routine = True
     family = "storage"
     danger = Danger.CEPH_FLAGS
     undo = "on any node: ceph osd unset noout"

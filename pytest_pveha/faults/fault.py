@@ -16,13 +16,15 @@ from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.extensions import is_named, package_of
 from pytest_pveha.faults.news import News
 from pytest_pveha.handles.bmc import PowerOnly
+from pytest_pveha.handles.monitoring import Monitoring
 from pytest_pveha.handles.shell import ShellLine
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import FAULT_KINDS
 from pytest_pveha.inventory.people import Consent
 from pytest_pveha.observe.answer import Answer
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.record.kinds import AboutFault
+from pytest_pveha.record.kinds import AboutFault, AlertTarget
+from pytest_pveha.terms.alerts import DEVICE
 
 
 @dataclass(frozen=True, slots=True)
@@ -253,6 +255,15 @@ class Fault(ABC):
     undone_at_once: ClassVar[bool] = False
     """Whether one ``heal`` is enough on a healthy site. Then a further one counts as a repair."""
 
+    alert_topic: ClassVar[str] = ""
+    """If it breaks only a part of its nodes, what an alert must name besides a node: one of ``terms.alerts.TOPICS``."""
+
+    is_routine: ClassVar[bool] = False
+    """Whether it is planned work, which needs no alert. So are all faults of the families maintenance and restore."""
+
+    is_fleeting: ClassVar[bool] = False
+    """Whether the site undoes it within seconds, so that a missing alert proves nothing."""
+
     def __init_subclass__(cls) -> None:
         if not hasattr(cls, "kind"):
             return
@@ -355,7 +366,24 @@ def about(fault: Fault, site: Site | None = None) -> dict[str, Any]:
         bites_when_seen=fault.bites_when_seen,
         ends_feeding=fault.ends_feeding,
         restores=None if restoring is None else restoring.sid,
+        alert=_alert_target(fault, of, site.monitoring) if site and site.monitoring else None,
     ).to_json()
+
+
+def _alert_target(fault: Fault, of: Iterable[str], monitoring: Monitoring) -> AlertTarget:
+    reach = fault.reach
+    hit = {*of, *reach.nodes, *[DEVICE] * reach.quorum.device}
+    nodes = {*getattr(fault, "nodes", ()), *(of if fault.hits == "node" else ())} if fault.alert_topic else set()
+    named = monitoring.expect.get(fault.kind, monitoring.expect.get(fault.proves))
+    routine = fault.is_routine or fault.family in ("maintenance", "restore")
+    return AlertTarget(
+        subjects=sorted(hit - nodes),
+        nodes=sorted(nodes),
+        topic=fault.alert_topic,
+        alerts=named or (),
+        needed=not routine if named is None else bool(named),
+        lasts=0.0 if fault.is_fleeting else reach.act.undone_by or None,
+    )
 
 
 def _have_agents(site: Site, nodes: Iterable[str]) -> bool:

@@ -39,6 +39,7 @@ class GuestKilled(Fault):
     """
 
     kind = "guest-killed"
+    is_fleeting = True
     family = "guest"
     danger = Danger.GUESTS
     undo = "ha-manager set SID --state disabled, then --state started"
@@ -115,6 +116,7 @@ class GuestMoved(Fault):
     """
 
     kind = "guest-moved"
+    is_routine = True
     family = "guest"
     danger = Danger.GUESTS
     undo = (

@@ -300,6 +300,7 @@ class LinkLoss(Fault):
     """
 
     kind = "link-loss"
+    alert_topic = "link"
     family = "network"
     spares_guests = True
     danger = Danger.NETWORK
@@ -388,6 +389,7 @@ class QdeviceLoss(Fault):
     """
 
     kind = "qdevice-loss"
+    alert_topic = "quorum"
     family = "network"
     spares_guests = True
     danger = Danger.NETWORK

@@ -99,6 +99,7 @@ class ServiceRestarted(Fault):
     """
 
     kind = "service-restarted"
+    is_routine = True
     family = "process"
     danger = Danger.ARMED
     undo = "on the node: systemctl start UNIT"

@@ -431,6 +431,7 @@ class SwitchLoss(Fault):
     """
 
     kind = "switch-loss"
+    alert_topic = "link"
     family = "network"
     spares_guests = True
     danger = Danger.NETWORK

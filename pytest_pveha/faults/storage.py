@@ -33,6 +33,7 @@ class StorageCut(Fault):
     """
 
     kind = "storage-cut"
+    alert_topic = "storage"
     family = "storage"
     danger = Danger.NETWORK
     undo = Partition.undo

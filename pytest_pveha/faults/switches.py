@@ -34,6 +34,7 @@ class SwitchPulled(Fault):
     """
 
     kind = "switch-pulled"
+    alert_topic = "link"
     family = "network"
     spares_guests = True
     danger = Danger.NETWORK

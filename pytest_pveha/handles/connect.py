@@ -19,6 +19,7 @@ from pytest_pveha.handles.corosync_only import BareCluster, NoApi
 from pytest_pveha.handles.driver import BmcDriver, PduDriver, Place
 from pytest_pveha.handles.guest import Guest, Guests, Nodes, TcpProbe
 from pytest_pveha.handles.layout import Layout
+from pytest_pveha.handles.monitoring import monitoring_of
 from pytest_pveha.handles.node import BmcIdentity, Node
 from pytest_pveha.handles.pbs import Pbs
 from pytest_pveha.handles.rack_operator import RackOperator
@@ -65,6 +66,7 @@ def site_over(inventory: InventoryFile, api: PveApi, nodes: Nodes, clock: Clock)
         copies=RestoredGuests(api),
         backups=Backups(api, inventory.model.backup) if inventory.model.backup is not None else None,
         pbs=_pbs(inventory, clock),
+        monitoring=monitoring_of(inventory, clock),
         storages=Storages(api),
         replication=Replication(api),
         guests=Guests(_guests(inventory, ha=True)),

@@ -14,6 +14,7 @@ from pytest_pveha.handles.cluster_lease import FOLDER, ON_ONE_NODE
 from pytest_pveha.handles.clustered_service import ClusteredService
 from pytest_pveha.handles.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.layout import Layout
+from pytest_pveha.handles.monitoring import Monitoring
 from pytest_pveha.handles.pbs import Pbs
 from pytest_pveha.handles.rack_operator import RackOperator
 from pytest_pveha.handles.replication import Replication
@@ -43,6 +44,8 @@ class Site:
     """None if the inventory has no block ``backup``."""
     pbs: Pbs | None = None
     """The backup server itself, if the inventory says how to reach it."""
+    monitoring: Monitoring | None = None
+    """None if the inventory has no block ``alerts``."""
     served: Mapping[str, bool] = field(default_factory=dict)
     """Shared storages in the inventory → whether it declares them redundant."""
     replica_age: float | None = None

@@ -18,6 +18,7 @@ from pytest_pveha.hooks.session import RunSession
 from pytest_pveha.hooks.terminal_prompt import Prompt
 from pytest_pveha.hooks.unsafe_plugins import refuse_unsafe_plugins
 from pytest_pveha.inventory import load
+from pytest_pveha.planning.alerts import check_expected
 from pytest_pveha.planning.codes import check_levels
 from pytest_pveha.planning.preview import only_plans
 from pytest_pveha.selection.suite_test import INVENTORY
@@ -35,6 +36,7 @@ def activate(config: pytest.Config, path: Path | None) -> None:
             inventory = load(config.invocation_params.dir / path.expanduser())
             extensions.load()
             check_levels(inventory)
+            check_expected(inventory)
         except PvehaError as error:
             raise pytest.UsageError(str(error)) from None
         if inventory.simulated and config.getoption("--pveha-real-only"):

@@ -80,12 +80,13 @@ def conclude_incomplete(progress: Progress, run: Run, verdict: Verdict | None, w
 
 
 def _summary(progress: Progress, run: Run, verdict: Verdict, comparison: Mapping[str, Any] | None = None) -> list[str]:
-    content = verdict.to_json()
+    return [*(detail_lines(verdict.to_json()) if progress.verbose else ()), *summary(run, verdict, comparison)]
+
+
+def summary(run: Run, verdict: Verdict, comparison: Mapping[str, Any] | None) -> list[str]:
+    """Return the run on one screen; the last line is the verdict."""
     names = {guest.id: guest.name for guest in run.declared.model.guests if guest.name}
-    return [
-        *(detail_lines(content) if progress.verbose else ()),
-        *summary_lines(content, {"guests": names, "comparison": comparison}),
-    ]
+    return summary_lines(verdict.to_json(), {"guests": names, "comparison": comparison})
 
 
 def _quoted(path: Path) -> str:

@@ -6,6 +6,7 @@ import contextlib
 import gc
 import os
 from collections.abc import Generator
+from pathlib import Path
 
 import pytest
 
@@ -26,6 +27,7 @@ from pytest_pveha.planning.preview import Preview, estimate, first_loss_notice, 
 from pytest_pveha.report.words import clean
 from pytest_pveha.run.current import OPEN_RUN
 from pytest_pveha.run.folder import RunFolder
+from pytest_pveha.run.notify import notify_verdict
 from pytest_pveha.run.plan import found_scene
 from pytest_pveha.run.run import Run
 from pytest_pveha.selection.suite_test import SuiteTest
@@ -119,6 +121,7 @@ class RunSession:
             run_folder.approved = preview.approval(asked, tests)
             run.open(asked, run_folder.approval)
         except SiteError as error:
+            self._notify(inventory, "not proven", 6, [f"{inventory.name}: not proven: {clean(str(error))}"])
             pytest.exit(f"not proven: {error}", returncode=6)
         except Unrecorded as error:
             pytest.exit(
@@ -208,12 +211,23 @@ class RunSession:
             yield from self._write_other_reports(session, run, run_folder)
             sealed = run_folder.seal(run)
             sealed += list_site(run_folder.root, run.declared)
+            summary = conclusion.summary(run, verdict, run_folder.comparison)
+            self._notify(run.declared, verdict.verdict, session.exitstatus, summary, run.folder)
             conclusion.conclude(self._progress, run, verdict, self._outcomes.estimate, sealed, run_folder.comparison)
         except Unrecorded as error:
             session.exitstatus = conclusion.conclude_incomplete(self._progress, run, self._verdict, str(error))
+            word = "dirty" if session.exitstatus == conclusion.DIRTY else "not proven"
+            summary = [f"{run.declared.name}: {word}, and the record is incomplete: {clean(str(error))}"]
+            self._notify(run.declared, word, session.exitstatus, summary, run.folder)
         finally:
             self._interruptions.release()
         return None
+
+    def _notify(
+        self, inventory: InventoryFile, verdict: str, exit_code: int, summary: list[str], folder: Path | None = None
+    ) -> None:
+        if trouble := notify_verdict(inventory, verdict, exit_code, summary, folder):
+            self._progress.line(f"warning: the verdict wasn't passed on: {trouble}", yellow=True)
 
     def _write_other_reports(
         self, session: pytest.Session, run: Run, run_folder: RunFolder

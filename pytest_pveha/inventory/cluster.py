@@ -36,6 +36,9 @@ class SiteBlock(Block):
     notify: Argv | None = None
     """A command, without a shell, that is called before each loss of a node on a real site. Its environment has
     `PVEHA_SITE`, `PVEHA_NODE`, `PVEHA_FAULT` and `PVEHA_EXPECTED_SECONDS`, but none of the inventory's secrets."""
+    notify_verdict: bool = False
+    """Also call `notify` when a run on a real site ends. It then gets `PVEHA_SITE`, `PVEHA_VERDICT`, `PVEHA_EXIT_CODE`
+    and `PVEHA_RUN_FOLDER`, and the summary as its input."""
 
 
 class Api(Block):

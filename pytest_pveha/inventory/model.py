@@ -7,6 +7,7 @@ from typing import Annotated
 
 from pydantic import Field
 
+from pytest_pveha.inventory.alerts import Alerts
 from pytest_pveha.inventory.base import Block
 from pytest_pveha.inventory.cluster import Cluster, QuorumDevice, SiteBlock
 from pytest_pveha.inventory.hardware import Feed, Network, Node, Switch
@@ -48,6 +49,8 @@ class Inventory(Block):
     """External vote; absent = not applicable."""
     replication: Replication | None = None
     """ZFS storage replication; absent = not applicable."""
+    alerts: Alerts | None = None
+    """Where the monitoring's alerts arrive; absent = alerts aren't checked."""
     organisation: Organisation | None = None
     """Runbook, on-call team, re-validation; absent = not proven."""
     consent: Consent | None = None

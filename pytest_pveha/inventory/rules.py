@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from typing import Final
+from urllib.parse import urlsplit
 
+from pytest_pveha.inventory.alerts import Alertmanager
 from pytest_pveha.inventory.document import InventoryFinding, Where, shown
 from pytest_pveha.inventory.driver import Bmc
 from pytest_pveha.inventory.findings import meant
@@ -264,6 +266,55 @@ def backup_server_is_known(inventory: Inventory) -> Iterator[InventoryFinding]:
         yield InventoryFinding(("backup", "pbs"), f"{has}; expected one of them")
 
 
+def alerts_can_be_read(inventory: Inventory) -> Iterator[InventoryFinding]:
+    """Alerts have one source and an objective, and the verdict has a command to go to."""
+    if inventory.site.notify_verdict and not inventory.site.notify:
+        yield InventoryFinding(
+            ("site", "notify_verdict"), "is true, but site.notify is missing; expected a command there"
+        )
+    block, within = inventory.alerts, inventory.objectives.alert_within
+    if block is None:
+        if within is not None:
+            what = "is set, but the block alerts is missing; expected alerts.alertmanager or alerts.command"
+            yield InventoryFinding(("objectives", "alert_within"), what)
+        return
+    if within is None:
+        yield InventoryFinding(("alerts",), "needs an objective; expected objectives.alert_within, like 2 min")
+    elif block.every > within / 2:
+        what = "is too long to measure objectives.alert_within; expected at most half of that"
+        yield InventoryFinding(("alerts", "every"), what)
+    guests = [guest.id for guest in inventory.guests]
+    known = [*inventory.nodes, *guests, *inventory.storages, *named_switches(inventory)]
+    for name in block.names:
+        yield from _known(("alerts", "names", name), name, known, "name", "nodes, guests, storages or switches")
+    if inventory.simulator is not None:  # it plays the monitoring, whatever the source
+        return
+    if (block.alertmanager is None) == (block.command is None):
+        has = "has neither alertmanager nor command" if block.command is None else "has both alertmanager and command"
+        yield InventoryFinding(("alerts",), f"{has}; expected one of them")
+    if block.alertmanager is not None:
+        yield from _alertmanager(("alerts", "alertmanager"), block.alertmanager)
+
+
+def _alertmanager(where: Where, block: Alertmanager) -> Iterator[InventoryFinding]:
+    try:
+        parts = urlsplit(block.url)
+        usable = bool(parts.hostname) and parts.port != 0 and not parts.query and block.url.isascii()
+    except ValueError:
+        usable = False
+    if not usable:
+        yield InventoryFinding((*where, "url"), "is no server's address; expected one like http://monitor:9093")
+    if block.url.startswith("http:"):
+        for key in ("password", "ca_file", "fingerprint"):
+            if getattr(block, key) is not None:
+                yield InventoryFinding((*where, key), "needs an encrypted connection; expected https:// in url")
+    elif (block.ca_file is None) == (block.fingerprint is None):
+        has = "has neither ca_file nor fingerprint" if block.ca_file is None else "has both ca_file and fingerprint"
+        yield InventoryFinding(where, f"{has}; expected one of them")
+    if block.user and block.password is None:
+        yield InventoryFinding(where, "has a user and no password; expected password: a reference to a secret")
+
+
 def without_proxmox(inventory: Inventory) -> Iterator[InventoryFinding]:
     """A site without Proxmox has no block that needs Proxmox."""
     if inventory.cluster.proxmox:
@@ -469,6 +520,7 @@ RULES: Final[tuple[Rule, ...]] = (
     without_proxmox,
     api_is_usable,
     backup_server_is_known,
+    alerts_can_be_read,
     jumps_come_from_outside,
     consent_holds_together,
     real_site_is_complete,

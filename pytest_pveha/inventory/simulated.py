@@ -333,6 +333,7 @@ def simulator_spec(inventory: Inventory, folder: Path = Path()) -> dict[str, Any
         ],
         "ceph": ceph_spec(simulator.ceph, inventory.ceph) if inventory.ceph is not None else None,
         "backup": backup_spec(inventory, simulator.backup),
+        "monitoring": inventory.alerts is not None,
         "operator": simulator.operator.model_dump() if simulator.operator else None,
         "nodes": [
             {

@@ -189,6 +189,8 @@ class Objectives(Block):
     `power_loss_of_one_node`."""
     restore_rto: PositiveDuration | None = None
     """Longest time from the request for a restore until the restored guest answers. Restore tests need it."""
+    alert_within: PositiveDuration | None = None
+    """Longest time from a failure until its alert. The block `alerts` needs it."""
     migrate_before_reboot: bool = False
     """Whether HA must migrate guests before their node reboots. A shutdown policy other than `migrate` then fails the
     reboot test; otherwise it is a warning."""

@@ -76,6 +76,7 @@ class FaultRecord:
     """What took the victim's power, or ``isolation``; empty for other faults."""
     restores: str = ""
     """The guest of which it restores a backup."""
+    alert: kinds.AlertTarget | None = None
     before: int | None = None
     after: int | None = None
     effect: str | None = None
@@ -251,6 +252,35 @@ class TestFacts:
 
 
 @dataclass(slots=True)
+class AlertFacts:
+    """Everything that the journal says about the site's alerts."""
+
+    open: kinds.AlertsOpen | None = None
+    readings: dict[int, kinds.AlertsRead] = field(default_factory=dict)
+    """By their beginnings: a later line continues an earlier one."""
+    alerts: dict[int, kinds.AlertLine] = field(default_factory=dict)
+    """By their numbers, in the order in which they appeared."""
+    ended: dict[int, int] = field(default_factory=dict)
+    """Number → when it was no longer listed (mono ns)."""
+    damaged: bool = False
+
+    def take(self, model: type[kinds.AboutAlerts], line: Line) -> None:
+        data = None if model.missing(line.data) else model.intact(line.data)
+        if data is None or not data.is_sound:
+            self.damaged, data = True, model() if model is kinds.AlertsOpen else None
+        match data:
+            case kinds.AlertsOpen():
+                self.open = self.open or data
+            case kinds.AlertsRead():
+                self.readings[data.first] = data
+            case kinds.AlertLine():
+                self.alerts[data.number] = data
+                self.ended.pop(data.number, None)
+            case kinds.AlertEnd():
+                self.ended[data.number] = data.high
+
+
+@dataclass(slots=True)
 class Facts:
     """Everything that the journal says about the run."""
 
@@ -264,6 +294,7 @@ class Facts:
     tests: dict[str, TestFacts] = field(default_factory=dict)
     events: dict[str, TestFacts] = field(default_factory=dict)
     faults: list[FaultRecord] = field(default_factory=list)
+    alerts: AlertFacts = field(default_factory=AlertFacts)
     found: Mapping[str, Any] | None = None
     """The site at the beginning of the run."""
     history: HistoryLine | None = None
@@ -293,6 +324,8 @@ def gather(lines: Sequence[Line]) -> Facts:
             continue
         if issubclass(model, FaultLine):
             _take_of_fault(facts, by_name, line, model.from_json(line.data))
+        elif issubclass(model, kinds.AboutAlerts):
+            facts.alerts.take(model, line)
         elif model in (RunOpen, RunClose, SnapshotLine, HistoryLine, kinds.GateLine):
             _take_of_run(facts, line, model.from_json(line.data))
         else:
@@ -406,6 +439,7 @@ def _planned(plan: FaultPlan, test: str | None) -> FaultRecord:
         ends_feeding=about.ends_feeding,
         means=about.means,
         restores=about.restores or "",
+        alert=about.alert,
         trial=plan.trial,
         unattended=plan.unattended,
     )

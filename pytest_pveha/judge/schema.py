@@ -62,6 +62,7 @@ def verdict_schema() -> dict[str, Any]:
                 ),
                 "levels": {"type": "array", "items": _object(dict.fromkeys(("code", "level", "reason"), _TEXT))},
                 "time": _time(),
+                "alerts": _alerts(),
                 "campaign": _campaign(),
                 "approval": {
                     **_object({"approved_by": _TEXT, "key": _TEXT, "plan_digest": _TEXT}),
@@ -69,7 +70,10 @@ def verdict_schema() -> dict[str, Any]:
                 },
             },
             closed=False,
-            optional=("levels",),
+            optional=(
+                "alerts",
+                "levels",
+            ),
         ),
     }
 
@@ -90,6 +94,18 @@ def _finding() -> dict[str, Any]:
             "fields": {"type": "object"},
         }
     )
+
+
+def _alerts() -> dict[str, Any]:
+    fault = {
+        **dict.fromkeys(("test", "fault", "subject", "result"), _TEXT),
+        "verdict": {"enum": ["accepted", "rejected", "inconclusive", "not proven", "not applicable", "warning"]},
+        "alert": {"type": ["string", "null"]},
+        "silenced": {"type": "boolean"},
+        **dict.fromkeys(("low", "high"), _MAYBE_NUMBER),
+        "finding": {**_finding(), "type": ["object", "null"]},
+    }
+    return _object({"source": _TEXT, "within": _NUMBER, "faults": {"type": "array", "items": _object(fault)}})
 
 
 def _coverage() -> dict[str, Any]:

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from pytest_pveha.judge import fault_findings, old_lines, recorded
+from pytest_pveha.judge.alerts import QUESTION, Alerted, alerted
 from pytest_pveha.judge.coverage import Coverage, coverage
 from pytest_pveha.judge.one_test import ABSENT, TestVerdict, judged
 from pytest_pveha.judge.recorded import NOT_THERE
@@ -24,7 +25,7 @@ from pytest_pveha.record.rules import UNNUMBERED
 from pytest_pveha.terms import verdicts
 from pytest_pveha.terms.finding import Code, Finding, define, in_words
 from pytest_pveha.terms.levels import Levels
-from pytest_pveha.terms.verdicts import END, GATE, RUN, UNCOUNTED
+from pytest_pveha.terms.verdicts import ALERTS, END, GATE, RUN, UNCOUNTED
 
 SCHEMA: Final = 1
 
@@ -98,6 +99,8 @@ class Verdict:
     coverage: Coverage = field(default_factory=Coverage)
     """The coverage map after this run."""
     levels: Levels = field(default_factory=Levels)
+    alerts: Alerted | None = None
+    """None if the run didn't check alerts."""
 
     @property
     def warnings(self) -> list[Finding]:
@@ -130,6 +133,7 @@ class Verdict:
             "time": None if self.spent is None else self.spent.to_json(),
             "campaign": self.campaign,
             "approval": None if self.approval is None else self.approval.to_json(),
+            **({} if self.alerts is None else {"alerts": self.alerts.to_json()}),
         }
 
     @property
@@ -158,6 +162,9 @@ def judge(lines: Sequence[Line]) -> Verdict:
     levels = Levels.from_json(opened.levels)
     gate = _gate(facts, levels)
     tests = _tests(facts, gate, levels)
+    alerts = alerted(facts, levels)
+    if alerts is not None and alerts.findings:
+        tests.append(TestVerdict.of(ALERTS, QUESTION, alerts.findings, f"with a warning: {in_words(alerts.findings)}"))
     overall = _overall(facts, tests)
     counted = [test.verdict for test in tests if test.verdict not in UNCOUNTED]
     worst = verdicts.worst([*counted, *(finding.verdict for finding in overall)], "not proven")
@@ -172,6 +179,7 @@ def judge(lines: Sequence[Line]) -> Verdict:
         *((RUN, finding) for finding in overall),
         *((test.id, _cause(test)) for test in tests if test.verdict == "not proven"),
         *unwatched.items(),
+        *(alerts.unproven if alerts else ()),
         *_not_there(facts),
         *left_out,
     ]
@@ -191,10 +199,19 @@ def judge(lines: Sequence[Line]) -> Verdict:
         spent=spent(facts),
         approval=_approval(opened.approval),
         campaign=_campaign(opened.campaign),
-        requirements=answers(tests, facts),
+        requirements=(*answers(tests, facts), *_alerts_answered(alerts)),
+        alerts=alerts,
         coverage=coverage(tests, facts),
         levels=levels,
     )
+
+
+def _alerts_answered(alerts: Alerted | None) -> list[Answered]:
+    """Return the owner's question about alerts. Only a site that names its monitoring asks it."""
+    if alerts is None:
+        return []
+    verdict, reason = alerts.answer
+    return [Answered(ALERTS, QUESTION, verdict, reason, ((ALERTS, "accepted" if verdict == "warning" else verdict),))]
 
 
 def _cause(test: TestVerdict) -> Finding:

@@ -446,6 +446,22 @@ class FaultLine(LineData):
 
 
 @model
+class AlertTarget(Shape):
+    """Which alerts are about a fault, on a site that checks its alerts."""
+
+    subjects: Sequence[str] = ()
+    """An alert that names one of these counts."""
+    nodes: Sequence[str] = ()
+    """One that names one of these counts if it also has the ``topic``; see ``terms.alerts``."""
+    topic: str = ""
+    alerts: Sequence[str] = ()
+    """The names of the only alerts that count, if the inventory has them."""
+    needed: bool = True
+    lasts: float | None = None
+    """Seconds after which the site may have undone the fault by itself."""
+
+
+@model
 class AboutFault(Shape):
     """What the judge needs to know about a fault; ``judge.records.FaultRecord`` explains the fields."""
 
@@ -457,6 +473,7 @@ class AboutFault(Shape):
     ends_feeding: bool = False
     restores: str | None = None
     means: Omitted[str] = ""
+    alert: Omitted[AlertTarget | None] = None
 
 
 @model
@@ -545,6 +562,73 @@ class FaultClose(FaultLine):
     KIND = "fault.close"
 
     outcome: str = ""
+
+
+# --- alerts -----------------------------------------------------------------------------------------------------------
+
+
+@model
+class AboutAlerts(LineData):
+    """A line about the site's alerts. It belongs to no test."""
+
+
+@model
+class AlertsOpen(AboutAlerts):
+    """The run begins to read alerts. A fault must raise one within so many seconds."""
+
+    KIND = "alerts.open"
+
+    source: str = ""
+    within: float = 0.0
+
+    @property
+    def is_sound(self) -> bool:
+        return 0 < self.within < MOST
+
+
+@model
+class AlertsRead(AboutAlerts):
+    """Readings in a row, from the end of the ``first`` to the start of the ``last``. With ``trouble`` all failed."""
+
+    KIND = "alerts.read"
+
+    first: int = NEVER
+    last: int = 0
+    trouble: str = ""
+
+
+@model
+class AlertLine(AboutAlerts):
+    """An alert appeared between two moments. If it is listed again after its end, the line is repeated."""
+
+    KIND = "alert"
+
+    number: int = 0
+    name: str = ""
+    subjects: Sequence[str] = ()
+    """The parts of the site that it names."""
+    topics: Sequence[str] = ()
+    low: int | None = None
+    """None if there was no reading before."""
+    high: int = 0
+    started: int = 0
+    """When it began by its own word, on our clock (mono ns)."""
+    muted: str = ""
+    """One of silenced and inhibited, or empty."""
+
+    @property
+    def is_sound(self) -> bool:
+        return self.low is None or self.low <= self.high
+
+
+@model
+class AlertEnd(AboutAlerts):
+    """The alert was no longer listed at that moment."""
+
+    KIND = "alert.end"
+
+    number: int = 0
+    high: int = 0
 
 
 # --- observations -----------------------------------------------------------------------------------------------------

@@ -160,7 +160,7 @@ def _impact(word: str, tests: set[str], verdict: Mapping[str, Any]) -> str:
 
 def _command(tests: Sequence[Mapping[str, Any]], inventory: str) -> str:
     names = dict.fromkeys(function(test["id"]).rpartition("::")[2] for test in tests)
-    if not inventory or not all(name.isidentifier() for name in names):
+    if not inventory or not all(name.isidentifier() for name in names) or any("::" not in one["id"] for one in tests):
         return ""
     return shlex.join(["pveha", "run", inventory, "-m", "destructive or readiness", "-k", " or ".join(names)])
 

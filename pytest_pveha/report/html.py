@@ -23,7 +23,7 @@ from pytest_pveha.evidence.sshsig import NAMESPACE
 from pytest_pveha.judge.rules.late_recoveries import TIMES_AWAY
 from pytest_pveha.judge.timeline import TestTimeline
 from pytest_pveha.record.kinds import GateCheck
-from pytest_pveha.report import compared, controls, coverage, scenarios, words
+from pytest_pveha.report import alerts, compared, controls, coverage, scenarios, words
 from pytest_pveha.report.badges import answer, badge
 from pytest_pveha.report.findings import findings
 from pytest_pveha.report.first_screen import bar, trend
@@ -123,6 +123,7 @@ class _Page:
             "run": verdict["run"],
             "scenarios": scenarios.table(ran, self._timelines, anchors, self._names) if ran else None,
             "findings": found,
+            "alerts": alerts.table(verdict, self._names),
             "tests": [
                 details(anchors[test["id"]], test, self._timelines.get(test["id"]), self._names) for test in detailed
             ],

@@ -34,6 +34,7 @@ def _lines(summary: Summary) -> Iterator[str]:
         ("Change ticket", summary.ticket),
         ("Run", summary.run),
         ("Site afterwards", summary.afterwards),
+        ("Alerts", summary.alerts),
         ("Levels changed by the inventory", "; ".join(summary.changed_levels)),
         ("Signature", summary.signature),
     )

@@ -11,12 +11,12 @@ from typing import Any, Final
 from pytest_pveha.judge import endings
 from pytest_pveha.judge.rules import RULES
 from pytest_pveha.judge.verdict import NOT_RUN
-from pytest_pveha.report import means, words
+from pytest_pveha.report import alerts, means, words
 from pytest_pveha.report.compared import Since, day, since
 from pytest_pveha.report.warnings import Warned, warnings
 from pytest_pveha.terms import durations, left_out
 from pytest_pveha.terms.figures import figure, objective
-from pytest_pveha.terms.verdicts import GATE, RUN, UNCOUNTED, WORST_FIRST
+from pytest_pveha.terms.verdicts import ALERTS, GATE, RUN, UNCOUNTED, WORST_FIRST
 
 NOT_COVERED: Final = "not covered"
 _ANSWERS: Final = (*WORST_FIRST[:-1], "warning", "accepted", NOT_COVERED, "not applicable")
@@ -129,6 +129,8 @@ class Summary:
     """What the run repaired, since the cluster didn't."""
     since: Since | None = None
     """The comparison with an earlier run."""
+    alerts: str = ""
+    """Which faults raised an alert, and when; empty if the run didn't check that."""
 
 
 def summarise(verdict: Mapping[str, Any], environment: Mapping[str, Any], most: int = 5) -> Summary:
@@ -168,6 +170,7 @@ def summarise(verdict: Mapping[str, Any], environment: Mapping[str, Any], most: 
         ),
         repaired=tuple(dict.fromkeys(repair for test in tests for repair in test.get("repaired") or ())),
         since=since(environment.get("comparison")),
+        alerts=alerts.told(verdict),
     )
 
 
@@ -206,7 +209,7 @@ def _afterwards(verdict: Mapping[str, Any]) -> str:
 def _sentence(verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]], names: Mapping[str, str]) -> str:
     """Return the sentence that explains the verdict."""
     word = words.word(verdict["verdict"])
-    ran = [test for test in tests if test["id"] != GATE and not _is_unfinished(test)]
+    ran = [test for test in tests if test["id"] not in (GATE, ALERTS) and not _is_unfinished(test)]
     if word == "accepted":
         missing = sum(map(_is_not_selected, verdict["not_proven"]))
         more = f"; {_tests(missing)} {'was' if missing == 1 else 'were'} left out" if missing else ""
@@ -220,12 +223,17 @@ def _sentence(verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]], na
         return f"Nothing was broken, because the site {ready}{_why([text for text, _ in _unready(verdict)])}"
     whole = next((item["reason"] for item in verdict["not_proven"] if item["id"] == RUN), "")
     if word == "not proven" and whole:
-        ended = f"; {len(ran)} of {_tests(sum(test['id'] != GATE for test in tests))} had ended by then"
+        ended = f"; {len(ran)} of {_tests(sum(test['id'] not in (GATE, ALERTS) for test in tests))} had ended by then"
         return f"{whole[:1].upper()}{whole[1:]}{ended if ran else ''}"
-    concerned = sum(test["verdict"] == word for test in tests if test["id"] != GATE)
+    concerned = sum(test["verdict"] == word for test in tests if test["id"] not in (GATE, ALERTS))
     if gate == word and not concerned:  # the checks refused only some faults
         ready = "is not ready" if gate == "rejected" else "may not be ready"
         return f"The site {ready} for every fault{_why([text for text, _ in _unready(verdict)])}"
+    if not concerned and any((test["id"], test["verdict"]) == (ALERTS, word) for test in tests):
+        alerting = (
+            "An alert was missing or late" if word == "rejected" else "Nothing failed, but alerts can't be judged"
+        )
+        return f"{alerting}{_why(causes)}"
     which = "the test" if concerned == len(ran) == 1 else f"{concerned} of {_tests(len(ran))}"
     said = {
         "rejected": f"{words.capital(which)} failed",

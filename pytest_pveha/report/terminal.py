@@ -38,6 +38,8 @@ def summary_lines(verdict: Mapping[str, Any], environment: Mapping[str, Any] | N
         lines.append(f"  and in the report: {words.short(', '.join(one.code for one in more))}")
     if short.gaps:
         lines += ["not covered by this run:", *(f"  {item}" for item in short.gaps)]
+    if short.alerts:
+        lines.append(f"alerts: {short.alerts}")
     if short.changed_levels:
         lines.append(f"levels changed by the inventory: {words.short('; '.join(short.changed_levels), 300)}")
     if short.repaired:

@@ -29,6 +29,7 @@ from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.verdict import Verdict
+from pytest_pveha.observe.alerts import AlertListener
 from pytest_pveha.observe.answer import yes
 from pytest_pveha.observe.condition import ask, wait_until
 from pytest_pveha.observe.ha import all_known, nobody_moves
@@ -120,6 +121,7 @@ class Run:
         self._addresses: Addresses | None = None
         self._as_before: Baseline | None = None
         self._scenario: Scenario | None = None
+        self._alerts: AlertListener | None = None
         self._shared: Pass | None = None
         """The pass of readiness tests that follow each other; None in a test that may break something."""
         self.events: dict[str, Happening] = {}
@@ -330,7 +332,20 @@ class Run:
             just_asked = self.gate() if gate_is_new else ()
             self._as_before = Baseline(self.observer, running, self.declared.levels, just_asked)
             self._addresses = Addresses(self.observer, running)
+            self._listen_for_alerts()
         self._permission.refuse_late(takes)  # the gate may have taken minutes
+
+    def _listen_for_alerts(self) -> None:
+        """Read the site's alerts until the run ends, if the inventory says where. That refuses no fault."""
+        if self.site.monitoring is not None:
+            self._alerts = AlertListener(self.site.monitoring, self.clock, partial(self.journal.write_for, None))
+            if trouble := self._alerts.start():
+                self.tell("", f"warning: alerts can't be read, so the run can't tell whether any came: {trouble}")
+
+    def _stop_listening(self) -> None:
+        if self._alerts is not None:
+            with contextlib.suppress(PvehaError), self.clock.shielded():
+                self._alerts.stop()
 
     def _look_again(self) -> None:
         """If others have moved anything since the run began, the site counts as found as it is now."""
@@ -468,6 +483,7 @@ class Run:
                 ready=Readiness(news.verdict, news.saw, news.found(NOT_AS_READY, "")) if in_order else None,
                 by_others=compared.by_others,
             ).write_to(journal.write)
+        self._stop_listening()
         waited, watched, why = self.observer.waited, self.observer.watched, ""
         try:
             if exit_reason == "finished" and (why := self._stopped or self._simulator_fails() or ""):
@@ -481,6 +497,7 @@ class Run:
             self._leave(stop_site=not self._runs.list())
 
     def _leave(self, *, stop_site: bool) -> None:
+        self._stop_listening()
         if self._register is not None:
             self._register.dismiss()
         if self._hold is not None:

@@ -231,6 +231,11 @@ ANSWERS: dict[str, Point] = {
     "backup_server_guest": _point("the number of the guest that is the backup server; 0: it is a machine of its own"),
     "restore_speed": _point("bytes per second of a restore"),
     "restore_unlocks": _point("whether a guest that was restored is unlocked", "guest"),
+    # monitoring
+    "alert_conditions": _point("what the monitoring's rules find now: pairs of a rule's name and a node's or guest's"),
+    "alert_delay": _point("seconds for which a rule's condition must hold before its alert begins", "rule"),
+    "alert_silenced": _point("whether the alerts of a rule are silenced", "rule"),
+    "alertmanager_answers": _point("whether Alertmanager lists its alerts"),
     # people at the rack
     "operator_obeys": _point(
         "whether the person at the rack does what they are asked (pull, plug, take off, put back, type) and answers",

@@ -28,6 +28,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from pytest_pveha.sim.forwards import forwards
+from pytest_pveha.sim.monitoring import Monitoring
 from pytest_pveha.sim.points import DefectError
 from pytest_pveha.sim.scheduler import Scheduled, Scheduler
 from pytest_pveha.sim.servers.bmc import NodeBmc
@@ -219,6 +220,7 @@ class SimulatedSite(Scheduled):
             "guests": guests,
             "services": services,
             "pbs": pbs,
+            "alertmanager": self._alertmanager(),
         }
 
     def _service(self, spec: ServiceSpec) -> list[int]:
@@ -244,6 +246,22 @@ class SimulatedSite(Scheduled):
             "namespace": spec.namespace,
             "token_id": PBS_TOKEN_ID,
         }
+
+    def _alertmanager(self) -> int | None:
+        """Start Alertmanager, which lists its alerts for any GET, and return its port; None on a site without one."""
+        if not self.spec.monitoring:
+            return None
+        monitoring = Monitoring(self.world)
+
+        def status() -> HTTPStatus:
+            with self._gate.acting():
+                return HTTPStatus.OK if monitoring.answers else HTTPStatus.BAD_GATEWAY
+
+        def page() -> str:
+            with self._gate.acting():
+                return json.dumps(monitoring.alerts()) if monitoring.answers else "Bad Gateway"
+
+        return GuestPort(0, status=status, page=page).port
 
     def _bmc(self, name: str, authority: Authority) -> tuple[TcpPort | UdpPort, str]:
         """Start the node's management controller; return its port, and the pin of its TLS key if it has one."""

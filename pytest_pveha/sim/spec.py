@@ -390,6 +390,8 @@ class SiteSpec:
     """The backup server; None: there is none."""
     operator: OperatorSpec | None = None
     """The person who pulls cords; None: there is none."""
+    monitoring: bool = False
+    """Whether a Prometheus with its Alertmanager watches the site."""
     services: tuple[ServiceSpec, ...] = ()
 
     def __post_init__(self) -> None:

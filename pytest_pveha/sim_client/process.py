@@ -185,6 +185,12 @@ def _completed(inventory: InventoryFile, runtime: Path, described: dict[str, Any
         }
     if inventory.model.backup is not None and described.get("pbs"):
         extra["backup"] = {"pbs": _pbs(described["pbs"], runtime)}
+    if inventory.model.alerts is not None:
+        if not described.get("alertmanager"):
+            raise UsageError(
+                f"{inventory.path}: alerts: the simulated site was started without it; stop the site first"
+            )
+        extra["alerts"] = {"alertmanager": {"url": f"http://{host}:{described['alertmanager']}"}}
     supplied = inventory.supplied(extra)
     return Embedded(runtime, supplied, described["pid"], described["epoch_utc"], found, described["paced"])
 

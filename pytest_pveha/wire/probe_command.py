@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
+from typing import IO
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.inventory.secrets import without_secrets
@@ -31,8 +32,11 @@ class Ended:
     """Its standard output and standard error."""
 
 
-def run_until(words: Sequence[str], folder: Path, deadline: Deadline) -> Ended:
+def run_until(words: Sequence[str], folder: Path, deadline: Deadline, *, errors: IO[bytes] | None = None) -> Ended:
     """Run the program in that folder. When this returns, it and its process group have been ended.
+
+    Args:
+        errors: a file for its standard error, which is then no part of its output.
 
     Raises:
         OSError: it can't be started.
@@ -42,7 +46,7 @@ def run_until(words: Sequence[str], folder: Path, deadline: Deadline) -> Ended:
         cwd=folder,
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
+        stderr=errors or subprocess.STDOUT,
         env=without_secrets(),
         start_new_session=True,  # it can't prompt on our terminal, and Ctrl-C doesn't look like an outage
     )

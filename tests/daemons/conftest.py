@@ -19,7 +19,7 @@ OF_CEPH = ("test_ceph_both.py", "test_ceph_network.py", "test_ceph.py", "test_ce
 """Files that need a Ceph, which is large and takes long to begin: three workers of pytest-xdist's have one."""
 OF_CLUSTERS = (
     "test_both.py", "test_qnetd.py", "test_corosync.py", "test_small_suites.py", "test_small_site.py",
-    "test_small_quorum.py",
+    "test_small_quorum.py", "test_alertmanager.py",
 )  # fmt: skip
 """Files that need a cluster of corosync's."""
 SHARED = {
@@ -38,7 +38,7 @@ much more to play than the others: the run ends with the last."""
 LONGEST = (
     *OF_CEPH, "test_small_suites.py", "test_small_quorum.py", "test_small_site.py", "test_dead_man.py", "test_both.py",
     "test_qnetd.py", "test_corosync.py", "test_guests.py", "test_canaries.py", "test_killed.py", "test_journal.py",
-    "test_storage_servers.py",
+    "test_alertmanager.py", "test_storage_servers.py",
 )  # fmt: skip
 """Files that take longest, in that order."""
 

@@ -50,6 +50,7 @@ PACKAGES = {
     "/usr/lib/*/qemu/block-rbd.so": "qemu-block-extra",
     "curl": "curl",
     "prometheus": "prometheus",
+    "prometheus-alertmanager": "prometheus-alertmanager",
     "prometheus-node-exporter": "prometheus-node-exporter",
     "groovy": "groovy",
     "java": "default-jre-headless",

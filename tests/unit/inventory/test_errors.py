@@ -355,7 +355,7 @@ def test_huge_file(tmp_path: Path) -> None:
 def test_control_characters_do_not_reach_the_terminal(tmp_path: Path) -> None:
     """An escape sequence in a key is shown, not sent."""
     text = refusal(tmp_path, real("{name: small}", '{name: small, "\\e[2J": 1}'))
-    keys = "name, version, probes_per_second, notify"
+    keys = "name, version, probes_per_second, notify, notify_verdict"
     assert text == f"site.yml:1: site.\N{REPLACEMENT CHARACTER}[2J: unknown key; expected one of {keys}"
 
 

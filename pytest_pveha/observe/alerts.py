@@ -1,0 +1,122 @@
+"""Read the site's alerts from a run's first fault to its end. No test waits for them.
+
+Monitoring shared with other systems says much that doesn't belong into the evidence. So the journal gets only an
+alert's name, and which parts of the site and which topics it names.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from pytest_pveha.clock import SECOND, Clock, Instant, Task
+from pytest_pveha.errors import EvidenceError, PvehaError
+from pytest_pveha.handles.monitoring import Alert, Monitoring
+from pytest_pveha.record.journal import Write
+from pytest_pveha.record.kinds import NEVER, AlertEnd, AlertLine, AlertsOpen, AlertsRead
+from pytest_pveha.terms.alerts import Names, topics_in
+
+HELD_UP = 10 * SECOND
+"""Nanoseconds by which a reading may be late. In a longer gap an alert may have come and gone."""
+SYNC = 60 * SECOND
+"""Nanoseconds after which the readings so far are written, so that a killed run keeps most of them."""
+LONGEST_NAME = 120
+
+_Key = tuple[str, float, tuple[str, ...]]
+
+
+class AlertListener:
+    """Writes when the alerts were read, and when each one appeared and ended.
+
+    Args:
+        write: writes a line that belongs to no test.
+    """
+
+    def __init__(self, monitoring: Monitoring, clock: Clock, write: Write) -> None:
+        self._monitoring, self._clock, self._write = monitoring, clock, write
+        self._names = Names(monitoring.names)
+        self._named: dict[str, tuple[str, ...]] = {}
+        """The texts of the last reading, with their subjects."""
+        self._lines: dict[_Key, AlertLine] = {}
+        self._open: set[_Key] = set()
+        self._asked: int | None = None
+        """When the last good reading began (mono ns)."""
+        self._ended = 0
+        self._streak: AlertsRead | None = None
+        self._written = 0
+        self._task: Task | None = None
+        self._over = False
+
+    def start(self) -> str:
+        """Read now, and then in the background. Return why the alerts can't be read; empty if they can."""
+        AlertsOpen(str(self._monitoring.source), self._monitoring.within).write_to(self._write)
+        trouble = self.read()
+        self._task = self._clock.spawn("alerts", self._loop)
+        return trouble
+
+    def stop(self) -> None:
+        """Read a last time, and end. Idempotent."""
+        task, self._task, self._over = self._task, None, True
+        if task is not None:
+            task.wake()
+            task.join()
+
+    def _loop(self) -> None:
+        with suppress(EvidenceError):  # the run ends for it
+            last = False
+            while not last:
+                if not self._over:
+                    self._clock.sleep(self._monitoring.every)
+                last = self._over
+                self.read()
+            self.flush()
+
+    def read(self) -> str:
+        """Read the alerts once. Return why that failed; empty if it didn't."""
+        asked, alerts, trouble = self._clock.now().mono, [], ""
+        try:
+            alerts = self._monitoring.source.read()
+        except (PvehaError, OSError) as error:
+            trouble = str(error)
+        answered = self._clock.now()
+        if not trouble:
+            self._compare(alerts, answered)
+            self._asked = asked
+        late = asked - self._ended > self._monitoring.every * SECOND + HELD_UP
+        if self._streak is None or late or bool(trouble) != bool(self._streak.trouble):
+            self.flush()
+            self._streak = AlertsRead(answered.mono, asked, trouble)
+        self._streak = replace(self._streak, last=asked)
+        if asked - self._written > SYNC:
+            self.flush()
+        self._ended = self._clock.now().mono
+        return trouble
+
+    def flush(self) -> None:
+        """Write the present streak of readings, from its beginning."""
+        if self._streak is not None:
+            self._streak.write_to(self._write)
+            self._written = self._streak.last
+
+    def _compare(self, alerts: Sequence[Alert], answered: Instant) -> None:
+        """Write what is new and what has ended. An alert that returns, as after a restart of the source, isn't new."""
+        known = self._named
+        self._named = {
+            one.text: known[one.text] if one.text in known else tuple(self._names.subjects_in(one.text))
+            for one in alerts
+        }
+        listed = {(alert.id, alert.started, self._named[alert.text]): alert for alert in alerts}
+        for key in sorted(self._open - listed.keys()):
+            AlertEnd(self._lines[key].number, answered.mono).write_to(self._write)
+        for key, alert in listed.items():
+            subjects = self._named[alert.text]
+            if key not in self._lines:
+                started = max(-NEVER, min(NEVER, round(alert.started * SECOND) - answered.utc + answered.mono))
+                number, name, topics = len(self._lines), alert.name[:LONGEST_NAME], topics_in(alert.text)
+                self._lines[key] = AlertLine(
+                    number, name, subjects, topics, self._asked, answered.mono, started, alert.muted
+                )
+            if key not in self._open and (subjects or self._streak is not None):  # else it is old, and about others
+                self._lines[key].write_to(self._write)
+        self._open = set(listed)

@@ -1,0 +1,45 @@
+"""Which parts of a site, and which topics, the text of an alert names."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+DEVICE: Final = "quorum device"
+"""The quorum device's machine among the nodes, guests, storages and switches that alerts may name."""
+
+TOPICS: Final = {
+    "link": ("corosync", "knet", "ring", "link", "links", "switch"),
+    "quorum": ("qdevice", "qnetd", "quorum", "quorate", "vote", "votes"),
+    "bond": ("bond", "bonding", "lacp", "interface", "nic", "link"),
+    "ceph": ("ceph", "osd", "osds"),
+    "storage": ("storage", "nfs", "iscsi", "mount", "multipath"),
+}
+"""The words by which an alert shows that it is about a part of a node, and not about its load or its disks."""
+
+_WORD: Final = re.compile(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])")
+"""Splits ``CephOSDDown`` and ``corosync_ring0`` too."""
+
+
+def topics_in(text: str) -> list[str]:
+    """Return the topics of which the text has a word."""
+    words = {word.lower() for word in _WORD.findall(text)}
+    return [topic for topic, known in TOPICS.items() if words.intersection(known)]
+
+
+class Names:
+    """Finds the parts of a site in texts. A name that several parts share says nothing, and is ignored."""
+
+    def __init__(self, names: Mapping[str, Iterable[str]]) -> None:
+        """``names`` has each part with all that it is called."""
+        pairs = {(name.lower(), subject) for subject, called in names.items() for name in called}
+        uses = Counter(name for name, _ in pairs)
+        self._subjects = {name: subject for name, subject in pairs if uses[name] == 1}
+        longest_first = "|".join(map(re.escape, sorted(self._subjects, key=len, reverse=True))) or "(?!)"
+        self._pattern = re.compile(rf"(?<![\w.-])(?:{longest_first})(?![\w-])")
+
+    def subjects_in(self, text: str) -> list[str]:
+        """Return the parts that the text names: ``pve1.example.org`` names pve1, ``pve10`` and ``pve1-bmc`` don't."""
+        return sorted({self._subjects[name] for name in self._pattern.findall(text.lower())})
