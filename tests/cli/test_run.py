@@ -23,6 +23,7 @@ def test_a_folder_without_configuration(shell: Shell) -> None:
     assert all(test["id"].startswith("suites/") for test in tests), tests
 
 
+@pytest.mark.slow
 def test_another_projects_configuration_is_ignored(shell: Shell) -> None:
     """Settings that aren't for these tests would break them."""
     (shell.place / "pytest.ini").write_text("[pytest]\naddopts = --no-such-option\ntestpaths = theirs\n")

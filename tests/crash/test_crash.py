@@ -455,6 +455,7 @@ def test_an_outage_is_seen_as_one_before_it_is_healed(here: Place) -> None:
         assert_healthy(here, inventory, run)
 
 
+@pytest.mark.slow
 def test_a_node_that_the_dead_men_have_reset_is_left_to_boot(here: Place) -> None:
     """Who heals while it boots sees that it is on its way, and by whom it was sent there."""
     inventory = here.inventory()
@@ -472,6 +473,7 @@ def test_a_node_that_the_dead_men_have_reset_is_left_to_boot(here: Place) -> Non
     assert acts <= sent["low"] <= acts + 5 * SECOND
 
 
+@pytest.mark.slow
 def test_an_inventory_that_is_edited_meanwhile_is_healed_as_it_was(here: Place) -> None:
     """The supervisor reads it when it is started: what somebody makes of the file later keeps nothing broken."""
     inventory = here.inventory()
@@ -513,6 +515,7 @@ def seconds(truth: list[dict[str, Any]]) -> list[dict[str, Any]]:
     return [{**event, "at": event["at"] * SECOND} for event in truth]
 
 
+@pytest.mark.slow
 def test_a_full_disk_keeps_no_heal_from_being(here: Place, monkeypatch: pytest.MonkeyPatch) -> None:
     """Killed in the middle of a line, and no room to set that line aside: it is healed, and said to be unrecorded."""
     inventory = here.inventory()

@@ -82,6 +82,7 @@ def site_for(here: Place, pair: str) -> Path:
 
 
 @pytest.mark.parametrize("case", in_turn(matrix(), quick))
+@pytest.mark.slow
 def test_a_run_struck_inside_two_faults_leaves_a_healthy_site(here: Place, case: Nested) -> None:
     """Whatever struck it in the middle of the inner fault, both are undone and nothing of ours is left."""
     inventory = site_for(here, case.fault)
@@ -92,6 +93,7 @@ def test_a_run_struck_inside_two_faults_leaves_a_healthy_site(here: Place, case:
 
 
 @pytest.mark.parametrize("pair", in_turn(PAIRS, QUICK[0].__eq__))
+@pytest.mark.slow
 def test_a_fault_inside_another_is_played_to_its_end(here: Place, pair: str) -> None:
     """Nothing stops it: what the outer one takes is no harm inside, and what the inner one took none after it."""
     outcome = whole_run.run(site_for(here, pair), here, "-k", f"test_{pair.replace('-', '_')}", suites=SUITE)
@@ -102,6 +104,7 @@ def test_a_fault_inside_another_is_played_to_its_end(here: Place, pair: str) -> 
     assert [each["outcome"] for each in closed] == ["healed", "healed"]
 
 
+@pytest.mark.slow
 def test_what_lies_between_all_nodes_is_not_cut_while_one_is_silent(here: Place) -> None:
     """A switch's loss is rules on every node: where one cannot have them it is refused, and says why."""
     outcome = whole_run.run(here.inventory(BLOCKS, **STRETCHED), here, "-k", "test_switch_loss_in", suites=SUITE)

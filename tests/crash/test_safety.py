@@ -93,6 +93,7 @@ def acts(run: Outcome) -> list[tuple[int, int]]:
     return [(line.data["low"], line.data["high"]) for line in run.journal if line.kind == "fault.fired"]
 
 
+@pytest.mark.slow
 def test_a_dead_man_that_acts_after_the_heal_harms_nothing(here: Place) -> None:
     """Out of reach when its fault was healed, and acting on an undone fault: on record, and no reason to doubt.
 
@@ -108,6 +109,7 @@ def test_a_dead_man_that_acts_after_the_heal_harms_nothing(here: Place) -> None:
     assert all(healed < low <= due + SECOND and due - 5 * SECOND <= high for low, high in acts(run))
 
 
+@pytest.mark.slow
 def test_a_dead_man_found_late_that_acted_in_time_makes_the_test_invalid(here: Place) -> None:
     """Nobody could ask when it was healed; found later, the time at which it acted is what counts."""
     run = played(here, here.inventory(), "act_in_time")
@@ -116,6 +118,7 @@ def test_a_dead_man_found_late_that_acted_in_time_makes_the_test_invalid(here: P
     assert kinds(run)[-1] == "fault.fired"
 
 
+@pytest.mark.slow
 def test_a_dead_man_out_of_reach_is_found_as_soon_as_its_node_is_back(here: Place) -> None:
     """It is disarmed then, before it would have acted."""
     run = played(here, here.inventory(), "found_in_time")
@@ -147,6 +150,7 @@ def test_a_dead_man_that_does_not_reach_the_pdu_refuses_the_mains_cut(here: Plac
     assert [event for event in run.truth if event["kind"] == "mains"] == []
 
 
+@pytest.mark.slow
 def test_a_node_that_alone_could_undo_it_is_named(here: Place) -> None:
     """Of two nodes there is no second one that could switch the victim on: the record and the person know."""
     device = {"quorum_device": {"host": "10.99.9.9", "algorithm": "ffsplit"}}
@@ -160,6 +164,7 @@ def test_a_node_that_alone_could_undo_it_is_named(here: Place) -> None:
     assert told in run.output
 
 
+@pytest.mark.slow
 def test_a_fault_may_not_last_longer_than_declared(here: Place) -> None:
     """The sentinel ends it before the dead-man does, and the campaign with it."""
     run = played(here, here.inventory(), "longer_than_declared")
@@ -176,6 +181,7 @@ def test_the_watchdog_is_never_stopped(here: Place) -> None:
     assert kinds(run) == []
 
 
+@pytest.mark.slow
 def test_the_other_side_keeps_a_cut_that_the_victim_forgets(here: Place) -> None:
     """Its own rules go with its reset; it is back within the cut, and no member before that is healed."""
     run = played(here, here.inventory(boot_seconds=40), "outlasts_a_reset")
@@ -189,6 +195,7 @@ def test_the_other_side_keeps_a_cut_that_the_victim_forgets(here: Place) -> None
 # --- progressive cuts -------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_a_cut_of_two_nodes_is_tried_for_a_moment_first(here: Place) -> None:
     """Fifteen seconds with dead-men of twenty-five on every node, then whole again, then the cut itself."""
     run = played(here, nodes(here.inventory(), 5), "two_cut_off")

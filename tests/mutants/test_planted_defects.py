@@ -93,7 +93,8 @@ TOGETHER = (
     ("recovered-guest-dies-again", "bystander-is-silent"),
     ("writes-acknowledged-too-early", "returned-node-starts-its-guest-too"),
 )
-"""What doesn't hide each other: every test run plants each of these rows on one site, the proof each defect alone."""
+"""What doesn't hide each other: every test run plants each of these rows on one site, the proof each defect alone.
+The last three need faults, so they are slow."""
 
 PLANTED_TOGETHER = list(chain(*TOGETHER))
 FIRST: dict[str, str] = {}
@@ -109,6 +110,7 @@ def alone(name: str) -> bool:
     return name in FIRST.values() and name not in PLANTED_TOGETHER
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", in_turn([name for name in CATCHES if name not in REFUSED], alone))
 def test_the_defect_is_caught_and_named(name: str) -> None:
     """With that defect its test has the promised verdict, the cause is named everywhere, and the site is left whole."""
@@ -124,7 +126,9 @@ def test_the_defect_is_caught_and_named(name: str) -> None:
         journals.keep("defects", name, outcome.folder)
 
 
-@pytest.mark.parametrize("names", [pytest.param(row, id=row[0]) for row in TOGETHER])
+@pytest.mark.parametrize(
+    "names", [pytest.param(row, id=row[0], marks=pytest.mark.slow if row in TOGETHER[-3:] else ()) for row in TOGETHER]
+)
 def test_defects_of_one_site_are_each_named(names: tuple[str, ...]) -> None:
     """Planted together, each has its own verdict and is named among the others; the site is left whole."""
     catches = [CATCHES[name][1] for name in names]
@@ -212,6 +216,7 @@ def test_what_the_interlock_refuses_is_named() -> None:
     assert [name for name, catch in REFUSED.items() if not catch.found_in(found)] == []
 
 
+@pytest.mark.slow
 def test_a_guest_that_cannot_move_alive_is_home_after_a_relocation() -> None:
     """Its way back fails alive, so it is stopped for it: nothing stays elsewhere, and nobody has to heal."""
     with whole_run.place() as here:

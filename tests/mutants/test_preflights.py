@@ -623,6 +623,7 @@ def expected(words: str) -> str:
 
 
 @pytest.mark.parametrize("site", SITES)
+@pytest.mark.slow
 def test_a_fault_that_cannot_be_made_right_is_not_made(site: str) -> None:
     """Each wish is refused in its words by the file that is about it; nothing was planned and nothing injected."""
     played = SITES[site]

@@ -427,6 +427,7 @@ def test_every_site_has_a_refusal() -> None:
 
 
 @pytest.mark.parametrize("site", UNFIT)
+@pytest.mark.slow
 def test_a_site_that_would_not_survive_is_not_broken(site: str) -> None:
     """Each wish is refused by its objection, with its figures; nothing was planned and nothing injected."""
     with whole_run.place() as here:

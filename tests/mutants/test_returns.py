@@ -53,6 +53,7 @@ def played(*defects: str, own: str = "", blocks: dict[str, Any] | None = None, *
         return whole_run.run(inventory, here, "-k", "other-1", suites=SUITE)
 
 
+@pytest.mark.slow
 def test_what_is_wrong_after_the_return_rejects_the_test() -> None:
     """The failover was good. Each defect is named, and the slowdown fails because the site has an objective for it."""
     objectives = {"tiers": {"gold": {"rto": "5 min"}, "silver": {"rto": "8 min"}}, "slowdown": 1.5}
@@ -70,6 +71,7 @@ def test_a_little_less_memory_and_a_cold_start_are_no_harm() -> None:
     assert outcome.test("other-1")["findings"] == [], outcome.output
 
 
+@pytest.mark.slow
 def test_a_move_that_failed_is_no_repair() -> None:
     """The reason names the guest that isn't home, and why."""
     objectives = {"tiers": {"gold": {"rto": "5 min"}, "silver": {"rto": "8 min"}}, "settle": "3 min"}

@@ -214,6 +214,7 @@ UNTOLD = {
 
 
 @pytest.mark.parametrize("site", SITES)
+@pytest.mark.slow
 def test_what_cannot_be_told_is_not_broken(site: str) -> None:
     """Each wish is refused by its objection; nothing was planned and nothing injected."""
     with whole_run.place() as here:

@@ -32,6 +32,7 @@ def proven(new_bench: Callable[[], Bench]) -> Bench:
     return bench
 
 
+@pytest.mark.slow
 def test_nothing_is_due_after_a_proof_until_an_update(proven: Bench) -> None:
     """A readiness run that finds a newer Proxmox VE is enough to say so."""
     code, out = pveha(proven, "due", "sim.yml")

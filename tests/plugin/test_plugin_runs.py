@@ -440,6 +440,7 @@ def test_dirty_is_7(dirty: tuple[Bench, Result]) -> None:
     assert (result.folder / "MANIFEST").is_file()
 
 
+@pytest.mark.slow
 def test_what_to_type_by_hand_is_printed_in_red(dirty: tuple[Bench, Result]) -> None:
     """The command that undoes it, and `pveha heal`."""
     _, result = dirty

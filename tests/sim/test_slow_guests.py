@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
 from whole_run import ROOT, place, run
 
 
+@pytest.mark.slow
 def test_a_slow_guest_is_not_silent_around_a_fault() -> None:
     """It takes longer for an answer than lies between two questions, and is accepted."""
     with place() as here:

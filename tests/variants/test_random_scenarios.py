@@ -160,6 +160,7 @@ QUICK = next(
 """One that is played in every run of the project's own tests: a guest is killed, and then the run."""
 
 
+@pytest.mark.slow
 def test_a_quick_one(here: whole_run.Place) -> None:
     """A defect, a kill, a heal."""
     assert_in_order(QUICK, here)

@@ -443,7 +443,7 @@ def test_a_rule_that_takes_twice_is_understood() -> None:
 def test_without_mons_nothing_is_fine(name: str) -> None:
     """Where Ceph's own tool has no answer on any node, that is said, and no check says yes."""
     with pytest.raises(SiteError, match=r"no node could say how Ceph is: .*timed out|has no answer"):
-        answer(CHECKS[name], gone("status", *MAPS))
+        answer(CHECKS[name], gone("status", "quorum_status", *MAPS))
 
 
 # --- against the inventory -------------------------------------------------------------------------------------------
