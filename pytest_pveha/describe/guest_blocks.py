@@ -4,17 +4,22 @@ from __future__ import annotations
 
 import re
 from collections import Counter
+from collections.abc import Mapping
+from dataclasses import replace
 from ipaddress import ip_address
 from typing import Any
 
+from pytest_pveha.describe.applications import SSH, Proposal, proposal
 from pytest_pveha.describe.draft import Draft
 from pytest_pveha.describe.forwards import Place
 from pytest_pveha.describe.open_ports import open_ports
 from pytest_pveha.describe.source import Source
+from pytest_pveha.describe.yaml_text import in_line
 from pytest_pveha.errors import PvehaError, SiteError
 from pytest_pveha.handles.cluster import Rules
 from pytest_pveha.handles.json_reply import JsonObject, some_rows
 from pytest_pveha.handles.services import reported
+from pytest_pveha.passes import in_parallel
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.wire.ping import pinged
 from pytest_pveha.wire.pve_api import api_path
@@ -22,6 +27,8 @@ from pytest_pveha.wire.pve_api import api_path
 PORTS = (443, 80, 8443, 8080, 5432, 3306, 1433, 6379, 389, 636, 445, 25, 993, 53, 3389, 8000, 3000, 9000)
 """Ports of usual applications, in the order of preference. Not port 22: OpenSSH 9.8 blocks addresses that only
 connect."""
+MOST_COMMANDS, MOST_PAGES = 20, 100
+"""Probes of applications that are written. Many more would slow this machine down, which looks like an outage."""
 _KNOCKING, _PINGING = 2.0, 2.0
 """Seconds for answers."""
 _MAC = re.compile(r"(?:[0-9a-f]{2}:){5}[0-9a-f]{2}")
@@ -38,10 +45,21 @@ def guests(source: Source, draft: Draft) -> None:
             (address, port): place
             for some in addresses.values()
             for address in some
-            for port in PORTS
+            for port in (*PORTS, SSH)
             if (place := source.access.forwards.to(address, port)) is not None
         }
         answering = open_ports(reached.values(), source.clock, _KNOCKING)
+        doors = {
+            sid: [
+                (port, reached[address, port])
+                for port in (*PORTS, SSH)
+                for address in addresses[sid]
+                if reached.get((address, port)) in answering
+            ]
+            for sid in tested
+        }
+        tried = in_parallel(tested, lambda sid: proposal(doors[sid], source.clock))
+        proposals = affordable({sid: found for sid, found in tried.items() if found})
         homes = _homes(source.ha)
         for sid in tested:
             if names[source.guests[sid].name] == 1 and source.guests[sid].name:
@@ -49,10 +67,21 @@ def guests(source: Source, draft: Draft) -> None:
             _tier(source, draft, sid)
             if sid in homes:
                 draft.put("guests", sid, "preferred_node", value=homes[sid])
-            doors = (reached.get((address, port)) for port in PORTS for address in addresses[sid])
-            _probes(source, draft, sid, addresses[sid], next((place for place in doors if place in answering), None))
+            door = next((place for port, place in doors[sid] if port != SSH), None)
+            _probes(source, draft, sid, addresses[sid], door, proposals.get(sid))
         if left := sorted(source.ha.resources.keys() - set(tested)):
             draft.note("guests", line=f"left out, because HA doesn't keep them running: {', '.join(left)}")
+
+
+def affordable(proposals: Mapping[str, Proposal]) -> dict[str, Proposal]:
+    """Return the proposals, with those that are too many as advice."""
+    left = {"command": MOST_COMMANDS, "http": MOST_PAGES}
+    kept = {}
+    for sid, found in proposals.items():
+        (kind,) = found.probe
+        left[kind] -= not found.but
+        kept[sid] = found if found.but or left[kind] >= 0 else replace(found, but="if this machine can take more")
+    return kept
 
 
 def _addresses(source: Source, sid: str) -> frozenset[str]:
@@ -96,7 +125,9 @@ def _tier(source: Source, draft: Draft, sid: str) -> None:
         draft.put("guests", sid, "tier", value=GOLD, guess="how much it matters")
 
 
-def _probes(source: Source, draft: Draft, sid: str, addresses: list[str], door: Place | None) -> None:
+def _probes(
+    source: Source, draft: Draft, sid: str, addresses: list[str], door: Place | None, asked: Proposal | None
+) -> None:
     probes: list[dict[str, Any]] = []
     guess = ""
     if door is not None:
@@ -105,6 +136,11 @@ def _probes(source: Source, draft: Draft, sid: str, addresses: list[str], door: 
     elif echo := next((address for address in addresses if _echoes(source, address)), None):
         probes.append({"icmp": {"host": echo}})
         guess = "no port of a usual application is open; name the port that its users need"
+    if asked is not None and not asked.but:
+        probes = [asked.probe] if asked.alone and asked.place == door else [*probes, asked.probe]
+        guess = f"{asked.application} answers there"
+        if "command" in asked.probe:
+            guess += f"; the machine that runs the tests needs {asked.probe['command']['run'][0]}"
     if _agent_answers(source, sid):
         probes.append({"agent": True})
     if not probes:
@@ -112,6 +148,8 @@ def _probes(source: Source, draft: Draft, sid: str, addresses: list[str], door: 
         guess = "nothing responds there now; name the port that its users need"
     elif not guess:
         guess = "it has no open port that this machine reaches; name the port that its users need"
+    if asked is not None and asked.but:
+        guess += f". To ask {asked.application}, add {in_line(asked.probe)} {asked.but}"
     draft.put("guests", sid, "probes", value=probes, guess=guess)
 
 

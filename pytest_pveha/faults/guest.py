@@ -254,6 +254,9 @@ class BridgeDown(Fault):
         """Whether the guest no longer answers us."""
         if open_places := answering(observer.site.clock, self.places):
             return no(f"{self.sid} still responds at {_listed(open_places)}")
+        slowly = [guest for guest in observer.site.guests if guest.sid == self.sid and not self.places]
+        if not all(map(observer.guest_answers.silent, slowly)):
+            return no(f"no probe of {self.sid} has failed yet")
         return yes(f"{self.sid} responds nowhere any more")
 
     def heal(self, observer: Observer) -> None:

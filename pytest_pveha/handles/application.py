@@ -75,6 +75,8 @@ class Page:
             raise Unreachable(reason(error)) from None
 
 
+_IPV4 = re.compile(r"(?<![\w.])\d{1,3}(?:\.\d{1,3}){3}(?![\w.])")
+
 NOT_RUN = (126, 127)
 """The exit statuses of a shell, ``env`` or ``timeout`` that can't start a program (POSIX)."""
 
@@ -85,6 +87,8 @@ class Client:
 
     words: tuple[str, ...] = field(repr=False)
     folder: Path
+    moved: Mapping[str, str] = field(default_factory=dict, compare=False, repr=False)
+    """Its guest's ``moved``."""
     _: KW_ONLY
     expect: tuple[int, ...] = (0,)
     contains: str = ""
@@ -93,6 +97,11 @@ class Client:
     _running: threading.Lock = field(default_factory=threading.Lock, compare=False, repr=False)
     _next: threading.Lock = field(default_factory=threading.Lock, compare=False, repr=False)
     """Held by the caller whose turn is next, so that one who calls without a pause can't keep it waiting."""
+
+    @property
+    def addresses(self) -> list[str]:
+        """The IPv4 addresses in its arguments. Each is replaced if the guest has got another one."""
+        return [address for word in self.words[1:] for address in _IPV4.findall(word)]
 
     def trouble(self, clock: Clock) -> str:
         """Run the program, after any call that is under way. Return why the application doesn't work, or nothing.
@@ -103,10 +112,11 @@ class Client:
             SiteError: the program couldn't ask.
         """
         program = Path(self.words[0]).name
+        arguments = [_IPV4.sub(lambda found: self.moved.get(found[0], found[0]), word) for word in self.words[1:]]
         with self._next:
             self._running.acquire()
         try:
-            ended = run_until(self.words, self.folder, clock.deadline(self.timeout))
+            ended = run_until([self.words[0], *arguments], self.folder, clock.deadline(self.timeout))
         except OSError as error:
             raise SiteError(f"{program} can't be run on this machine ({reason(error)})") from None
         finally:

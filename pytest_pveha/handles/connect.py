@@ -284,7 +284,9 @@ def probed(sid: str, probes: Sequence[Probe], folder: Path) -> Guest:
         if (http := probe.http)
     )
     clients = tuple(
-        Client(one.run, folder, expect=one.expect or (0,), contains=probe.text, timeout=one.timeout, every=one.every)
+        Client(
+            one.run, folder, moved, expect=one.expect or (0,), contains=probe.text, timeout=one.timeout, every=one.every
+        )
         for probe in probes
         if (one := probe.command)
     )

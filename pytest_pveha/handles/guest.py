@@ -67,6 +67,14 @@ class Guest:
         """Return whether such probes ask its port or its application."""
         return bool(self.slow_ports or self.pages or self.clients)
 
+    @property
+    def blur(self) -> float:
+        """Return by how many seconds an outage may be longer than such probes show for certain; 0 with a fast port."""
+        periods = [max(one.every, one.timeout or 0) for one in self.pages]
+        periods += [max(one.every, one.timeout) for one in self.clients]
+        periods += [max(1, port.timeout or 0) for port in self.slow_ports]
+        return 0 if self.probes else 2 * min(periods, default=0)
+
 
 class Guests(tuple[Guest, ...]):
     """Guests in the order of the inventory."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pytest_pveha.observe.answer import Answer, unless, yes
+from pytest_pveha.observe.answer import Answer, not_there, unless, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check
 from pytest_pveha.readiness.responding import not_responding
@@ -37,6 +37,8 @@ def _respond(observer: Observer) -> Answer:
 def _apart(observer: Observer) -> Answer:
     """The finding is about the node, so it refuses only the faults that take that node down."""
     site = observer.site
+    if not site.cluster.proxmox:
+        return not_there()
     rows = site.cluster.guests()
     members = {sid for service in site.services for sid in service.members}
     # a guest under HA that doesn't respond refuses all faults anyway

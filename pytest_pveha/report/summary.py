@@ -408,8 +408,10 @@ def _headlines(
     master = [test for test in tests if words.role(test["id"]).startswith("crm-master")]
     yield _slowest("Recovery after losing a node", "recovery_time", others, names)
     yield _slowest("Recovery after losing the CRM master", "recovery_time", master, names)
-    if any(claim["measure"] == "service_downtime" for test in tests for claim in test["claims"]):
-        yield _slowest("Downtime of a service", "service_downtime", tests, names)
+    # a warning's long downtime, as after a reset of the whole site, must not hide one that fails
+    judged = [{**test, "claims": [one for one in test["claims"] if one["verdict"] != "warning"]} for test in tests]
+    if any(claim["measure"] == "service_downtime" for test in judged for claim in test["claims"]):
+        yield _slowest("Downtime of a service", "service_downtime", judged, names)
     yield _lost_or_twice(tests, names)
     yield _slowest("Restore from backup", "restore_time", tests, names)
     coverage = verdict.get("coverage") or {"proven": 0, "of": 0}

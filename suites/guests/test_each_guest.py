@@ -64,7 +64,7 @@ def test_without_its_network(guest, home, faults, run):
     """HA does nothing for a guest that loses its network, as it only watches processes: somebody has to act."""
     run.watch(guest)
     with faults.bridge_down(guest):
-        run.hold("40 s")
+        run.hold(f"{40 + guest.blur:g} s")
         run.expect(untouched(guest, on=home), within="30 s")
     run.expect(answers(guest), within="2 min")
 

@@ -19,6 +19,7 @@ NOT_IN_THE_CLUSTER = {
     "bmc-cables-swapped": "it is about a BMC",
     "operator-never-answers": "it is about a person",
     "failback-forgotten": "only an inventory says that the guest should return",
+    "majority-on-one-node": "only an inventory says which guests are a service",
     "ha-guest-paused": "only a probe of the guest shows it",
 }
 """Defects that take more than root on the nodes."""

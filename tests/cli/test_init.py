@@ -151,7 +151,7 @@ def test_from_nothing_to_a_plan(somebody: Somebody) -> None:
         "ct:204": "gold",
         "vm:205": "gold",
     }
-    assert {probe.kind for guest in model.guests for probe in guest.probes} == {"tcp", "agent"}
+    assert {probe.kind for guest in model.guests for probe in guest.probes} == {"http", "agent"}
     assert {name for name in model.networks} >= {
         "corosync0",
         "corosync1",

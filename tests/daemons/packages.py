@@ -52,6 +52,9 @@ PACKAGES = {
     "prometheus": "prometheus",
     "prometheus-alertmanager": "prometheus-alertmanager",
     "prometheus-node-exporter": "prometheus-node-exporter",
+    "/usr/lib/postgresql/*/bin/postgres": "postgresql",
+    "pg_isready": "postgresql-client",
+    "keepalived": "keepalived",
     "groovy": "groovy",
     "java": "default-jre-headless",
 }

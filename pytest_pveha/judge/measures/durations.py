@@ -17,6 +17,7 @@ from pytest_pveha.judge.measured import Measured, at_least, between, seconds_dow
 from pytest_pveha.judge.outages import (
     LASTING,
     NOTICED,
+    OBSERVES,
     Outage,
     asked_by,
     covered_time,
@@ -198,6 +199,7 @@ def judge_downtime(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
     """Return for how many seconds any timing probe had no good answer, from the fault to the last claim.
 
     Beside a ping, an agent adds only its outages of five seconds or more.
+    While a fault holds up the guest's disks, its application may wait for them, so its port times it if it has one.
     Later outages don't count: the run moves guests back after the heal, and a container is away meanwhile.
 
     Raises:
@@ -216,6 +218,9 @@ def judge_downtime(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
     if until is not None:
         until = max(until, *(fault.healed_at or until for fault in test.faults))
     probes = _probes(test, subject)
+    ports = {name: runs for name, runs in probes.items() if OBSERVES.get(asked_by(test, name)) == "port"}
+    if ports and any(subject in fault.hung for fault in test.faults):
+        probes = {name: runs for name, runs in probes.items() if OBSERVES.get(asked_by(test, name)) != "application"}
     for name, runs in probes.items():
         limit = test.limit(name)
         answers = known(runs)

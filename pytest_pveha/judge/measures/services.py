@@ -85,8 +85,9 @@ def _lost(test: TestFacts, moment: int) -> set[str]:
 
 def _spared(test: TestFacts, subject: str, moment: int) -> list[str]:
     """Return the service's members that those faults don't reach."""
-    service, lost, homes = (test.scene.services or {}).get(subject), _lost(test, moment), scene.running(test)
-    members = service.members if service else ()
+    if (service := (test.scene.services or {}).get(subject)) is None:
+        return []
+    members, lost, homes = service.members, _lost(test, moment), scene.running(test)
     return [sid for sid in members if lost.isdisjoint({sid, homes.get(sid), *history.places(test, sid, moment)})]
 
 

@@ -80,4 +80,9 @@ class Addresses:
 
 def _hosts(guest: Guest) -> list[str]:
     """Return the hosts of the guest's probes, as the inventory names them."""
-    return [*(probe.host for probe in guest.probes), *(host.address for host in guest.hosts)]
+    return [
+        *(probe.host for probe in (*guest.probes, *guest.slow_ports)),
+        *(page.place[0] for page in guest.pages if page.timeout),
+        *(address for client in guest.clients for address in client.addresses),
+        *(host.address for host in guest.hosts),
+    ]

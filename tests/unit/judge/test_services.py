@@ -6,7 +6,7 @@ import pytest
 from journal_builder import SCENE, TEST, Entry, accepted_run, chained, changed, ns, samples, task
 
 from pytest_pveha.errors import Inconclusive
-from pytest_pveha.judge.measures.durations import judge_recovery_time
+from pytest_pveha.judge.measures.durations import judge_downtime, judge_recovery_time
 from pytest_pveha.judge.measures.services import judge_service_downtime
 from pytest_pveha.judge.outages import observed, timing_probes
 from pytest_pveha.judge.records import TestFacts, gather
@@ -152,7 +152,7 @@ def test_a_program_that_could_never_ask_observed_nothing() -> None:
 def test_the_report_says_what_was_observed() -> None:
     lines = chained(run(*probed((0, 4))))
     page = render(judge(lines).to_json(), timelines(lines), {})
-    assert 'recovery time <span class="why">observed: port</span>' in page
+    assert page.count('<td data-th="Observed">port</td>') == 3, "the guest's two times, and the service's"
     assert f"{DNS}; observed: port" in page
 
 
@@ -172,3 +172,12 @@ def test_a_question_that_the_fault_cut_short_is_no_outage_before_it(failed_at: f
     else:
         measured = judge_recovery_time(test, "vm:101", {})
         assert (measured.low, measured.high) == pytest.approx((140, 151), abs=2.1)
+
+
+@pytest.mark.parametrize(("hung", "seconds"), [((), 30), (("vm:101",), 0)])
+def test_an_application_may_wait_for_a_storage_that_the_test_cut_off(hung: tuple[str, ...], seconds: int) -> None:
+    query = "command:vm:101"
+    answers = [samples(query, "good", -30, -0.1), samples(query, "bad", 0, 30), samples(query, "good", 30.1, 900)]
+    test = guest_with(watch("tcp:vm:101"), samples("tcp:vm:101", "good", -30, 900), watch(query), *answers)
+    test.faults[0].hung = hung
+    assert judge_downtime(test, "vm:101", {}).low == pytest.approx(seconds, abs=0.1)

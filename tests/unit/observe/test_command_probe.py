@@ -94,3 +94,9 @@ def test_a_slow_answer_is_good_and_its_whole_time_is_on_record(tmp_path: Path) -
     assert (watch["what"], watch["period_ms"], watch["patience_ms"]) == ("command", 30_000, 30_000)
     assert streak["answer"] == "good"
     assert streak["first_end"] - streak["first"] >= 0.2 * SECOND
+
+
+def test_it_follows_its_guest_to_a_new_address(tmp_path: Path) -> None:
+    words = ("echo", "@192.0.2.1", "smtp://192.0.2.1:25", "192.0.2.10")
+    client = Client(words, tmp_path, {"192.0.2.1": "192.0.2.7"}, contains="@192.0.2.7 smtp://192.0.2.7:25 192.0.2.10")
+    assert asked(client) == ("good", "")

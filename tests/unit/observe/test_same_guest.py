@@ -28,7 +28,7 @@ SHOP = "<html><head><title>Shop</title></head><body><h1>Shoes</h1><p>{}</p></bod
 class Shown:
     """A page whose server gives these answers, the last one again and again."""
 
-    url, expect = URL, 200
+    url, expect, contains, timeout = URL, 200, "", None
     __str__ = Page.__str__
 
     def __init__(self, *answers: str | Exception, certificate: bytes = b"") -> None:
