@@ -206,6 +206,9 @@ backup:
     node: pve3
     live: true
     checksum_file: /srv/canary/fixed.bin
+    # budget: 2 h             # as many guests in each run as fit, oldest proof first
+    # check_inside: true      # warn of failed units and closed ports in the copy
+    # whole_tiers: {gold: 4 h}
 
 storages:                     # NFS and iSCSI storages whose server is to fall silent, by the name PVE gives them
   vm-nfs:

@@ -79,6 +79,8 @@ def backup(source: Source, draft: Draft) -> None:
             draft.put("backup", "restore", "storage", value=onto.name, guess="most disks of HA guests are there")
             line = "checksum_file: /etc/os-release  # a constant file of every guest; a larger one proves more"
             draft.lack("backup", "restore", line=line)
+            draft.lack("backup", "restore", line="check_inside: true  # compare units and ports with the original's")
+            draft.lack("backup", "restore", line="budget: 2 h  # restore as many guests in each run as fit")
             draft.put("objectives", "restore_rto", value="1 h", guess="what you promise")
 
 

@@ -18,6 +18,7 @@ from pytest_pveha.handles.backups import Backup, Backups, Contents
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.handles.isolation import hazards, isolated, kept_volumes, new_volumes
 from pytest_pveha.handles.restored_guests import UNUSED, TaskState
+from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storages import HOLDS_GUESTS
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.inventory.storage import Restore
@@ -275,8 +276,19 @@ class Choice:
 
     def copy(self, fault: GuestRestored) -> RestoredCopy:
         """Return the copy that the fault makes."""
-        file = self.terms.checksum_file or ""
-        return RestoredCopy(self.copy_sid, self.node, self.guest, fault.tag, fault.since, self.original, file)
+        own = self.terms.of(self.guest.sid)
+        return RestoredCopy(
+            self.copy_sid,
+            self.node,
+            self.guest,
+            fault.tag,
+            fault.since,
+            self.original,
+            file=own.checksum_file or "",
+            command=own.command or (),
+            compared=self.terms.check_inside,
+            patience=self.terms.boot_within,
+        )
 
 
 def chosen(observer: Observer, guest: Guest) -> Choice:
@@ -290,8 +302,9 @@ def chosen(observer: Observer, guest: Guest) -> Choice:
         raise PreflightRefused("the inventory has no block backup.restore, so nothing is restored")
     try:
         before = original(observer, guest)
-        backup = _newest(observer, site.backups, guest, before.node)
-        node = (terms.node or _roomiest(observer)) if site.backups.shared() else before.node
+        source = node_with_newest(site, site.backups, guest.sid, before.node)
+        backup = _newest(observer, site.backups, guest, source)
+        node = (terms.node or _roomiest(observer)) if site.backups.shared() else source
         contents = _contents(observer, site.backups, backup, node)
         number = _vacant(observer, site.backups, terms, node)
     except SiteError as error:
@@ -324,7 +337,7 @@ def planned(observer: Observer, choice: Choice, tag: str, *, live: bool) -> Gues
             f"the backup of {choice.guest.sid} has {', '.join(devices)}: a live restore would start it with them; "
             f"it is not made"
         )
-    inside = AGENT_USED if choice.guest.canary or choice.terms.checksum_file else AGENT_ASKED
+    inside = AGENT_USED if choice.guest.canary or choice.terms.runs_programs(choice.guest.sid) else AGENT_ASKED
     if why := not_restorable(site, settings, choice.copy_sid, choice.terms.storage, inside):
         raise PreflightRefused(f"the backup of {choice.guest.sid} is not restored, which says nothing about it: {why}")
     sizes = new_volumes(settings, choice.contents.saved)
@@ -383,6 +396,19 @@ def _places(observer: Observer, first: str) -> Iterator[tuple[str, str]]:
     for storage in site.storages.defined().values():
         having = [name for name in nodes if storage.on(name) and storage.content & HOLDS_GUESTS]
         yield from ((storage.name, name) for name in (having[:1] if storage.shared else having))
+
+
+def node_with_newest(site: Site, backups: Backups, sid: str, first: str) -> str:
+    """Return a node that has the guest's newest backup; ``first`` if it will do.
+
+    In a folder that isn't shared, a backup stays on the node that made it, also when the guest moves.
+    """
+    if backups.shared():
+        return first
+    storage = site.storages.defined().get(backups.block.storage)
+    names = sorted((name for name in site.nodes.names if storage and storage.on(name)), key=lambda name: name != first)
+    taken = {name: max((one.taken for one in backups.every(name) if one.sid == sid), default=0) for name in names}
+    return max(names, key=lambda name: taken[name], default=first)
 
 
 def _newest(observer: Observer, backups: Backups, guest: Guest, node: str) -> Backup:

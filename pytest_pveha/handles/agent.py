@@ -5,12 +5,14 @@ deadline. In a container, a program that outlives it is killed; in a VM it keeps
 
 Sources: the REST schemas of PVE 8.4 and 9 (``…/qemu/{vmid}/agent/*``), qemu-server (src/PVE/API2/Qemu/Agent.pm,
 src/PVE/QemuServer/Agent.pm), QEMU's qga/qapi-schema.json (guest-exec keeps 16 MiB of each output),
-pve-container 6.1.10 (src/PVE/CLI/pct.pm, exec), lxc-attach(1).
+pve-container 6.1.10 (src/PVE/CLI/pct.pm, exec), lxc-attach(1). On Windows the agent has the same commands: it finds a
+program in PATH without a shell, and tells host name and time itself (QEMU's qga/commands.c and commands-win32.c).
 """
 
 from __future__ import annotations
 
 import base64
+import re
 from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
@@ -36,6 +38,9 @@ ASK_AGAIN: Final = 0.1
 NOT_RUNNING: Final = ("QEMU guest agent is not running", "is not running", "No QEMU guest agent configured")
 """PVE's messages, with status 500, for a guest that can't answer (qemu-server, QemuServer/Agent.pm)."""
 
+_NOT_STARTED: Final = re.compile(r"Failed to execute (?:child process|helper program)|has been disabled")
+"""The agent's errors for a program that is missing (GLib's gspawn), and for a command that the guest's administrator or
+distribution has blocked (QEMU's qapi/qmp-dispatch.c)."""
 _NO_INIT: Final = "Failed to get init pid"
 """Message of lxc-attach for a container that is stopped, or unknown on that node (seen with LXC 5.0.2)."""
 _KILLED: Final = 128 + 9
@@ -67,6 +72,9 @@ class Inside(Protocol):
     def ping(self, deadline: Deadline | None = None) -> None:
         """Return if the guest answers; raise AgentAway if not."""
 
+    def is_windows(self, deadline: Deadline | None = None) -> bool:
+        """Return whether the guest says that it runs Windows."""
+
     def run(self, deadline: Deadline, *words: str, input: str = "", reads: bool = False) -> ProgramResult:
         """Run the program once and wait until it ends.
 
@@ -75,6 +83,7 @@ class Inside(Protocol):
 
         Raises:
             AgentAway: the guest doesn't answer; nothing ran.
+            CannotRun: a VM lacks the program, or its agent may run none.
             Unreachable: the node doesn't answer, or the program didn't end by the deadline; it may have run.
             AuthRefused: the token lacks VM.GuestAgent.Unrestricted (VM.Monitor before PVE 9) on that guest.
         """
@@ -88,6 +97,10 @@ class Inside(Protocol):
 
 class AgentAway(ProtocolError):
     """The guest doesn't answer: it isn't running, its agent isn't, or it has none."""
+
+
+class CannotRun(ProtocolError):
+    """The guest lacks a program or what it reads, or its agent may not run programs. Asking again doesn't help."""
 
 
 def inside(sid: str, node: str, api: PveApi, nodes: Nodes) -> Inside:
@@ -122,6 +135,13 @@ class Agent:
         body = an_object(self._get("get-osinfo", deadline).value, f"GET {self._path('get-osinfo')}").part("result")
         return body.word("pretty-name", body.word("id", "unknown"))
 
+    def is_windows(self, deadline: Deadline | None = None) -> bool:
+        try:
+            body = an_object(self._get("get-osinfo", deadline).value, f"GET {self._path('get-osinfo')}")
+        except CannotRun:
+            return False
+        return body.part("result").word("id", "") == "mswindows"
+
     def frozen(self, deadline: Deadline | None = None) -> bool:
         """Return whether the guest's file systems are frozen, as they are briefly during a backup."""
         body = an_object(self._query("fsfreeze-status", deadline).value, f"POST {self._path('fsfreeze-status')}")
@@ -147,8 +167,9 @@ class Agent:
             return None
         if body.truth("out-truncated", False) or body.truth("err-truncated", False):
             raise ProtocolError(f"{where}: the agent kept a part of the output only")
-        signal = body.count("signal", 0)
-        status = 128 + signal if signal else body.count("exitcode")
+        # Windows has codes of 32 bits, which the agent sends with a sign, and as a signal from 0xC0000000 on
+        signal = body.id("signal") if body.values.get("signal") else 0
+        status = 128 + signal if signal > 0 else (signal or body.id("exitcode")) % 2**32
         return status, body.word("out-data", ""), body.word("err-data", "")
 
     def run(self, deadline: Deadline, *words: str, input: str = "", reads: bool = False) -> ProgramResult:
@@ -214,6 +235,8 @@ class Agent:
 def _meant(error: ProtocolError) -> ProtocolError:
     if error.status == 500 and any(text in str(error) for text in NOT_RUNNING):
         return AgentAway(str(error), status=error.status)
+    if error.status == 500 and _NOT_STARTED.search(str(error)):
+        return CannotRun(str(error), status=error.status)
     return error
 
 
@@ -242,6 +265,10 @@ class Container:
         self._unanswered = False
         if (ran := self._result(result)).status != 0:
             raise AgentAway(f"{self.sid}: `true` ended with status {ran.status} in it: {ran.err.strip()[:200]}")
+
+    def is_windows(self, deadline: Deadline | None = None) -> bool:
+        del deadline
+        return False
 
     def run(self, deadline: Deadline | None = None, *words: str, input: str = "", reads: bool = False) -> ProgramResult:
         line = quote(*killed_after(deadline), *self._attached(*words))
@@ -279,4 +306,4 @@ class Container:
         return ran.out
 
 
-__all__ = ["Agent", "AgentAway", "Container", "Inside", "ProgramResult", "inside"]
+__all__ = ["Agent", "AgentAway", "CannotRun", "Container", "Inside", "ProgramResult", "inside"]

@@ -18,12 +18,13 @@ from __future__ import annotations
 
 import hashlib
 import re
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
 from pytest_pveha.clock import Deadline, Instant
 from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles.agent import Inside, ProgramResult
+from pytest_pveha.handles.agent import CannotRun, Inside, ProgramResult
 
 MARK: Final = "# pveha-ledger 1"
 """The program's first line."""
@@ -142,6 +143,16 @@ class ProgramFailed(ProtocolError):
     """The program ran in the guest and failed there, as it does if it can't write."""
 
 
+class NoShell(CannotRun):
+    """The guest runs Windows, so the program has never run there."""
+
+    def __init__(self, sid: str) -> None:
+        super().__init__(
+            f"{sid} runs Windows, where canaries aren't available; remove its `canary: true`, and declare a small "
+            f"Linux guest on the same storage"
+        )
+
+
 @dataclass(frozen=True, slots=True)
 class WriterStatus:
     """The program's status line, and our moments before and after it. ``uptime`` is the guest's, in ns."""
@@ -208,11 +219,17 @@ class Canary:
 
     def stop(self, deadline: Deadline) -> None:
         """Stop the writer and remove its folder from the guest."""
-        self._run(deadline, "stop")
+        with suppress(NoShell):
+            self._run(deadline, "stop")
 
     def _run(self, deadline: Deadline, verb: str, *words: str) -> tuple[WriterStatus, str]:
         call = ("/bin/sh", "-s", "--", verb, self._folder, self._tag, *words)
-        ran = self._inside.run(deadline, *call, input=PROGRAM, reads=verb in ("tail", "digest"))
+        try:
+            ran = self._inside.run(deadline, *call, input=PROGRAM, reads=verb in ("tail", "digest"))
+        except CannotRun:
+            if self._inside.is_windows(deadline):
+                raise NoShell(self._inside.sid) from None
+            raise
         status, rest = said(self._inside.sid, ran)
         if ran.status != 0:
             raise ProgramFailed(

@@ -189,9 +189,13 @@ def _forecasts(facts: Facts, tests: Iterable[Mapping[str, Any]]) -> tuple[bool, 
 def _tried(lines: list[Line]) -> tuple[str, ...]:
     """Return the tests that ended, unless the run's end or the state of the whole site kept them from their turn."""
     closes = list(of_kind(lines, TestClose))
-    waiting = {line.test for line, note in of_kind(lines, Note) if note.postponed}
+    waiting = _postponed(lines)
     waiting |= {line.test for line, close in closes if close.error in _STOPS}
     return tuple(dict.fromkeys(plain(line.test) for line, _ in closes if line.test and line.test not in waiting))
+
+
+def _postponed(lines: list[Line]) -> set[str | None]:
+    return {line.test for line, note in of_kind(lines, Note) if note.postponed}
 
 
 def _past(facts: Facts, verdict: Mapping[str, Any], tests: Iterable[_Judged]) -> Past:
@@ -211,12 +215,12 @@ def _past(facts: Facts, verdict: Mapping[str, Any], tests: Iterable[_Judged]) ->
     return Past(run, finish, word, dict(opened.pve), whole)
 
 
-def _seconds(lines: Iterable[Line], tests: Iterable[_Judged]) -> dict[str, float]:
+def _seconds(lines: list[Line], tests: Iterable[_Judged]) -> dict[str, float]:
     """Return the seconds that each accepted or not applicable test took, from its first line to its last.
 
     An event has its own seconds, which don't count for the test that needed it first.
     """
-    accepted = {test.id for test in tests if test.verdict in ("accepted", "not applicable")}
+    accepted = {test.id for test in tests if test.verdict in ("accepted", "not applicable")} - _postponed(lines)
     begun: dict[str, int] = {}
     seconds: dict[str, float] = {}
     events: dict[str, str] = {}

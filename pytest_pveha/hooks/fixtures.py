@@ -24,7 +24,7 @@ from pytest_pveha.readiness.check import Check
 from pytest_pveha.run.current import open_run
 from pytest_pveha.run.interlock_check import interlock_check
 from pytest_pveha.run.site_checks import SiteChecks
-from pytest_pveha.scenario import site_guests, site_nodes
+from pytest_pveha.scenario import restores, site_guests, site_nodes
 from pytest_pveha.scenario.claims import Claims
 from pytest_pveha.scenario.guest_homes import Homes, homes_of
 from pytest_pveha.scenario.objectives import Objectives
@@ -39,6 +39,9 @@ from pytest_pveha.scenario.site_ring import SiteRing
 from pytest_pveha.selection.suite_test import LOST, suite_test
 
 Value = TypeVar("Value")
+
+_BUDGETS = pytest.StashKey[dict[str, restores.Budget]]()
+"""On pytest's config: each restore test's function → its budget in this run."""
 
 # --- the site -----------------------------------------------------------------------------------------------------
 
@@ -122,9 +125,26 @@ def home(site: Site, guest: Guest) -> Node:
 
 
 @pytest.fixture
-def protected(guest: Guest, site: Site, objectives: Objectives) -> Guest:
-    """``guest``, if it must be backed up. The test does not apply to a tier that needs no backup."""
-    return site_guests.protected(guest, site, objectives.restore_rto)
+def protected(guest: Guest, site: Site, objectives: Objectives, request: pytest.FixtureRequest) -> Guest:
+    """``guest``, if it must be backed up, and the run's budget for restores isn't used up."""
+    site_guests.protected(guest, site, objectives.restore_rto)
+    whole, terms = open_run(request.config), site.backups.block.restore if site.backups else None
+    if terms is not None and terms.budget is not None and whole.asked.scope != "all":
+        budgets = request.config.stash.setdefault(_BUDGETS, {})
+        budget = budgets.setdefault(request.node.originalname, restores.Budget(whole.observer, terms.budget))
+        request.addfinalizer(budget.begin())  # noqa: PT021  only sites with a budget need one
+    return guest
+
+
+@pytest.fixture
+def whole_tier(site: Site, objectives: Objectives, request: pytest.FixtureRequest) -> restores.Tier:
+    """One tier of ``backup.restore.whole_tiers``, with its guests in start order."""
+    assert site.backups is not None
+    assert site.backups.block.restore is not None
+    within = site.backups.block.restore.whole_tiers[request.param]
+    tier = restores.whole_tier(open_run(request.config).observer, request.param, within)
+    site_guests.protected(tier.guests[0], site, objectives.restore_rto)
+    return tier
 
 
 @pytest.fixture

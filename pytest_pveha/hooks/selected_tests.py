@@ -22,7 +22,7 @@ from pytest_pveha.run.run_plan import Plan
 from pytest_pveha.selection import covering, preset
 from pytest_pveha.selection.order import in_order, nights
 from pytest_pveha.selection.random_tests import Draw, step_of
-from pytest_pveha.selection.rotation import guests_in_turn
+from pytest_pveha.selection.rotation import guests_in_turn, restores_in_turn
 from pytest_pveha.selection.suite_files import every_test, installed_id
 from pytest_pveha.selection.suite_test import SuiteTest, suite_test, uses_our
 from pytest_pveha.selection.targets import PARAMETRISED, ROLES, left_out, targets
@@ -101,7 +101,9 @@ class SelectedTests:
                 [self._config.option.keyword, *(str(word).partition("::")[2] for word in self._config.args)]
             )
             history = History() if self._only_lists else self._history
-            names["guest"] = guests_in_turn(self._inventory.model.ha_guests, metafunc.definition.nodeid, history, typed)
+            model, test = self._inventory.model, metafunc.definition.nodeid
+            restores = restores_in_turn(model, test, history, typed) if uses_our(metafunc, "protected") else None
+            names["guest"] = restores or guests_in_turn(model.ha_guests, test, history, typed)
         for fixture in PARAMETRISED:
             if uses_our(metafunc, fixture):
                 metafunc.parametrize(fixture, names.get(fixture, []), indirect=True)

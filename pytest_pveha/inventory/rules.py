@@ -108,6 +108,13 @@ def known_names(inventory: Inventory) -> Iterator[InventoryFinding]:
             yield from _known(("backup", "tiers", index), tier, tiers, "tier", "objectives.tiers")
         if inventory.backup.restore:
             yield from _known(("backup", "restore", "node"), inventory.backup.restore.node, nodes, "node", "nodes")
+            tested = {guest.id: guest.tier for guest in inventory.ha_guests}
+            for sid in inventory.backup.restore.guests:
+                yield from _known(("backup", "restore", "guests", sid), sid, list(tested), "guest", "the HA guests")
+            saved = [tier for tier in inventory.backup.tiers or tiers if tier in tested.values()]
+            for tier in inventory.backup.restore.whole_tiers:
+                where = ("backup", "restore", "whole_tiers", tier)
+                yield from _known(where, tier, saved, "tier", "the tiers that have HA guests and need backups")
     if inventory.replication:
         for index, guest_id in enumerate(inventory.replication.guests):
             yield from _known(("replication", "guests", index), guest_id, guests, "guest", "guests")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Annotated, Literal
 
 from pydantic import Field
@@ -10,6 +11,7 @@ from pytest_pveha.inventory.base import Block
 from pytest_pveha.inventory.secrets import SecretRef
 from pytest_pveha.inventory.values import (
     Address,
+    Argv,
     FilePath,
     Fingerprint,
     GuestIdText,
@@ -59,6 +61,15 @@ class Pbs(Block):
     """Who checked that the server is no guest of this cluster. Needed only if the nodes can't see it."""
 
 
+class RestoredGuest(Block):
+    """What is checked in the restored copy of one guest."""
+
+    command: Argv | None = None
+    """A program with its arguments, which must end with 0 in the copy. It never runs in the original."""
+    checksum_file: Label | None = None
+    """Replaces `restore.checksum_file` for this guest."""
+
+
 class Restore(Block):
     """How restore tests are made."""
 
@@ -74,6 +85,26 @@ class Restore(Block):
     """A file that must be the same in the guest and in its copy. Without it, the content is *not proven*."""
     required: bool = False
     """Take no node down unless restores are proven."""
+    check_inside: bool = False
+    """Warn if the copy has other failed units or fewer listening ports than the original."""
+    guests: Mapping[GuestIdText, RestoredGuest] = Field(default_factory=dict)
+    """Checks for single guests, by their ids."""
+    boot_within: PositiveDuration = 600.0
+    """How long each check inside waits for the copy. A boot without a network may take minutes longer."""
+    budget: PositiveDuration | None = None
+    """Each run restores as many guests as fit into this time, oldest proof first. Default: one guest of each tier."""
+    whole_tiers: Mapping[Slug, PositiveDuration] = Field(default_factory=dict)
+    """Tiers that each run restores completely, in start order, each with the longest time that this may take."""
+
+    def of(self, sid: str) -> RestoredGuest:
+        """Return what is checked in that guest's copy."""
+        own = self.guests.get(sid, RestoredGuest())
+        return own.model_copy(update={"checksum_file": own.checksum_file or self.checksum_file})
+
+    def runs_programs(self, sid: str) -> bool:
+        """Return whether a restore test runs programs in that guest's copy."""
+        own = self.of(sid)
+        return bool(self.check_inside or own.command or own.checksum_file)
 
 
 class Backup(Block):

@@ -51,6 +51,7 @@ def verdict_schema() -> dict[str, Any]:
                 "tests": {"type": "array", "items": _test()},
                 "requirements": {"type": "array", "items": _requirement()},
                 "coverage": _coverage(),
+                "restores": _restores(),
                 "left": _object(
                     {
                         "compared": {"type": "boolean"},
@@ -73,6 +74,7 @@ def verdict_schema() -> dict[str, Any]:
             optional=(
                 "alerts",
                 "levels",
+                "restores",
             ),
         ),
     }
@@ -127,6 +129,22 @@ def _coverage() -> dict[str, Any]:
             "uncounted": {"type": "array", "items": _object({"run": _TEXT, "reason": _TEXT})},
         }
     )
+
+
+def _restores() -> dict[str, Any]:
+    verdict, count = {"enum": [*WORST_FIRST, *UNCOUNTED, None]}, {"type": "integer"}
+    guest = {"guest": _TEXT, "proven": _MOMENT, "run": {"type": ["string", "null"]}, "seconds": _MAYBE_NUMBER}
+    tier = {
+        "tier": _TEXT,
+        "verdict": verdict,
+        "order": _TEXTS,
+        "seconds": _MAYBE_NUMBER,
+        "bytes_per_second": _MAYBE_NUMBER,
+        "estimate": _object({"guests": count, "seconds": _MAYBE_NUMBER}),
+        "without_backup": count,
+    }
+    rows = {"guests": _object({**guest, "here": verdict}), "tiers": _object(tier)}
+    return _object({key: {"type": "array", "items": row} for key, row in rows.items()})
 
 
 def _campaign() -> dict[str, Any]:

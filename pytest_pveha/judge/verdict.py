@@ -18,6 +18,7 @@ from pytest_pveha.judge.one_test import ABSENT, TestVerdict, judged
 from pytest_pveha.judge.recorded import NOT_THERE
 from pytest_pveha.judge.records import Facts, gather
 from pytest_pveha.judge.requirements import Answered, answers
+from pytest_pveha.judge.restores import restores
 from pytest_pveha.judge.time_spent import Spent, spent
 from pytest_pveha.record.journal import Line
 from pytest_pveha.record.kinds import Draw, GateCheck, RecordedApproval, RunOpen, SnapshotLine
@@ -99,6 +100,8 @@ class Verdict:
     coverage: Coverage = field(default_factory=Coverage)
     """The coverage map after this run."""
     levels: Levels = field(default_factory=Levels)
+    restores: dict[str, Any] | None = None
+    """Each guest's last proven restore, and the whole tiers; None unless the inventory asks for them."""
     alerts: Alerted | None = None
     """None if the run didn't check alerts."""
 
@@ -128,6 +131,7 @@ class Verdict:
             "tests": [test.to_json() for test in self.tests],
             "requirements": [requirement.to_json() for requirement in self.requirements],
             "coverage": self.coverage.to_json(),
+            **({} if self.restores is None else {"restores": self.restores}),
             "left": self.left.to_json(),
             "levels": self.levels.to_json(),
             "time": None if self.spent is None else self.spent.to_json(),
@@ -202,6 +206,7 @@ def judge(lines: Sequence[Line]) -> Verdict:
         requirements=(*answers(tests, facts), *_alerts_answered(alerts)),
         alerts=alerts,
         coverage=coverage(tests, facts),
+        restores=restores(tests, facts),
         levels=levels,
     )
 

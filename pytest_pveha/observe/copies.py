@@ -46,6 +46,12 @@ class RestoredCopy:
     original: Original
     file: str = ""
     """A file whose checksum identifies the guest; empty if the inventory has none."""
+    command: tuple[str, ...] = ()
+    """The site's program that succeeds in the copy if its application works."""
+    compared: bool = False
+    """Whether its units and ports are compared with the original's."""
+    patience: float = 0.0
+    """Seconds that each of these checks waits."""
 
 
 def original(observer: Observer, guest: Guest) -> Original:

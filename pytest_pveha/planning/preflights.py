@@ -62,6 +62,7 @@ def _link(faults: Faults, node: str, link: str) -> Broken:
 
 MAKERS: Mapping[str, tuple[Maker, str]] = {
     "test_restored_beside_itself": (partial(_restore, live=False), ""),
+    "test_whole_tier_restored": (partial(_restore, live=False), ""),
     "test_live_restored_beside_itself": (partial(_restore, live=True), ""),
     "test_guests_outlast_a_silent_server": (_storage, ""),
     "test_bond_member_loss": (_bond_members, ""),

@@ -76,6 +76,7 @@ TARGETS = {
     "feed": "feed",
     "switch": "switch",
     "served": "storage",
+    "whole_tier": "tier",
 }
 """Fixture that names a target → what the plan calls this target."""
 

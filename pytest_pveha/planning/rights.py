@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from functools import partial
 
 from pytest_pveha.errors import SiteError
+from pytest_pveha.faults.backup_restore import node_with_newest
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.restore_allowed import not_restorable
 from pytest_pveha.faults.safety.objections.ourselves import AGENT_ASKED, AGENT_USED, lacking, needs
 from pytest_pveha.handles.access import Right
 from pytest_pveha.handles.backups import Backups, unseen
+from pytest_pveha.handles.canary import NoShell
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
@@ -42,6 +45,7 @@ def ask_rights(inventory: InventoryFile, observer: Observer) -> Iterator[Preflig
         yield _line("may shut nodes down cleanly", site, lambda: told_off, blocks=False)
     if canaries := [guest for guest in vms if guest.canary]:  # containers are reached over SSH
         yield _line("may count the canaries' writes", site, partial(_on, canaries, AGENT_USED), blocks=False)
+        yield from _windows_canaries(site, canaries)
     if site.backups is not None:
         seen = answer_to(f"{_OURS} sees the guests' backups", partial(_backups, observer, site.backups), blocks=False)
         yield seen
@@ -93,6 +97,14 @@ def _on(guests: Iterable[Guest], privilege: str) -> set[Right]:
     return {(_path(guest.sid), privilege) for guest in guests}
 
 
+def _windows_canaries(site: Site, canaries: Iterable[Guest]) -> Iterator[PreflightAnswer]:
+    """Yield a line for each canary that runs Windows."""
+    for guest in canaries:
+        with suppress(SiteError, KeyError):  # other lines say why a guest doesn't respond
+            if site.inside(guest.sid, site.cluster.guests()[guest.sid].node).is_windows():
+                yield PreflightAnswer("no", f"Canary {guest.sid}", str(NoShell(guest.sid)), blocks=False)
+
+
 def _backups(observer: Observer, backups: Backups) -> Answer:
     guests = [guest.sid for guest in protected(observer)]
     hidden = backups.hidden(guests)
@@ -109,13 +121,14 @@ def _restores(observer: Observer, backups: Backups) -> Answer:
     count = 0
     for guest in protected(observer):
         node = terms.node or (rows[guest.sid].node if guest.sid in rows else next(iter(site.nodes.names)))
+        node = node_with_newest(site, backups, guest.sid, node)
         if not (backups_of := backups.of(guest.sid, node)):
             continue  # ask_backups() reports guests without a backup
         copy = str(GuestId(GuestId.of(guest.sid).kind, str(terms.ids[0])))
         if backups_of[0].key and not backups.key_on(site.nodes[node]):
             raise SiteError(f"the backup of {guest.sid} is encrypted, and {node} has no key to read its configuration")
         settings = backups.settings(backups_of[0], node)
-        inside = AGENT_USED if guest.canary or terms.checksum_file else AGENT_ASKED
+        inside = AGENT_USED if guest.canary or terms.runs_programs(guest.sid) else AGENT_ASKED
         if why := not_restorable(site, settings, copy, terms.storage, inside):
             refused.setdefault(why, []).append(guest.sid)
         count += 1

@@ -116,6 +116,7 @@ PRECONDITIONS: Mapping[str, Precondition] = {
     "test_migrated_there_and_back": _elsewhere,
     "test_relocated": _elsewhere,
     "test_restored_beside_itself": _backup,
+    "test_whole_tier_restored": _backup,
     "test_live_restored_beside_itself": _backup_of_vm,
 }
 """The name of a test's function → what it calls first."""

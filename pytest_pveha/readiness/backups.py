@@ -67,7 +67,7 @@ def protected(observer: Observer) -> list[Guest]:
     about="backups",
 )
 def _recent(observer: Observer) -> Answer:
-    backups, newest = _newest(observer)
+    backups, newest = newest_backups(observer)
     now = observer.site.clock.now().utc / 1e9
     limit = backups.block.max_age
     old = [
@@ -116,7 +116,7 @@ def _whole(observer: Observer) -> Answer:
     about="backups",
 )
 def _verified(observer: Observer) -> Answer:
-    backups, newest = _newest(observer)
+    backups, newest = newest_backups(observer)
     mine = [newest[guest.sid] for guest in protected(observer) if guest.sid in newest]
     found = [found for backup in mine if not backup.is_file for found in _verification(backup.sid, backup.verification)]
     if found:
@@ -146,7 +146,7 @@ def _verification(sid: str, state: str | None) -> list[Finding]:
     about="backups",
 )
 def _key(observer: Observer) -> Answer:
-    backups, newest = _newest(observer)
+    backups, newest = newest_backups(observer)
     if not any(backup.key for backup in newest.values()):
         if hidden := _hidden(observer, backups, newest):
             return cant_tell(hidden)
@@ -168,7 +168,7 @@ def _key(observer: Observer) -> Answer:
 )
 def _covered(observer: Observer) -> Answer:
     """Every guest that HA manages, in the inventory or not, has a backup."""
-    backups, newest = _newest(observer)
+    backups, newest = newest_backups(observer)
     managed = observer.site.cluster.ha_rules().resources
     absent, hidden = _missing(observer, backups, sorted(managed), newest)
     good = yes(f"{len(managed)} HA guests, each backed up")
@@ -228,7 +228,7 @@ def _neighbour(observer: Observer, node: str, server: str) -> set[str]:
     return {words[at + 1].lower() for at, word in enumerate(words[:-1]) if word == "lladdr"}
 
 
-def _newest(observer: Observer) -> tuple[Backups, dict[str, Backup]]:
+def newest_backups(observer: Observer) -> tuple[Backups, dict[str, Backup]]:
     """Return each guest's newest backup."""
     backups = observer.site.backups
     if backups is None:
@@ -285,7 +285,7 @@ def server_agrees(observer: Observer) -> Answer:
         return cant_tell("the inventory doesn't say how to reach the backup server; add backup.pbs")
     if AUDIT not in site.pbs.rights():
         return cant_tell(f"our token has no {AUDIT} there, so the server lists only the token's own backups")
-    backups, newest = _newest(observer)
+    backups, newest = newest_backups(observer)
     owner = backups.storage().get("username", "")
     there = {(copy.sid, copy.taken): copy for copy in site.pbs.snapshots()}
     absent, hidden = _missing(observer, backups, [guest.sid for guest in protected(observer)], newest)
@@ -309,7 +309,7 @@ def verified(guest: Guest) -> Check:
     """Return the check that this guest's newest backup was verified."""
 
     def ask(observer: Observer) -> Answer:
-        backups, newest = _newest(observer)
+        backups, newest = newest_backups(observer)
         if guest.sid not in newest:
             _, hidden = _missing(observer, backups, [guest.sid], newest)
             return cant_tell(hidden) if hidden else wrong(NO_BACKUP(guest.sid))

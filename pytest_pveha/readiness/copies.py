@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import re
-
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.handles.guest_system import checksum
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.copies import RestoredCopy, original, reaches, settings_of
 from pytest_pveha.observe.observer import Observer
@@ -13,7 +11,6 @@ from pytest_pveha.terms.finding import define
 
 HASHED = 60.0
 """Seconds allowed for reading and hashing a file in a guest."""
-_SUM = re.compile(r"\\?(?P<sum>[0-9a-f]{64}) [ *].*", re.DOTALL)
 
 NOT_ISOLATED = define(
     "copy-apart",
@@ -73,17 +70,15 @@ def same_content(copy: RestoredCopy) -> Check:
     def ask(observer: Observer) -> Answer:
         if not copy.file:
             return Answer("not_there", "the inventory names no file to compare; set backup.restore.checksum_file")
-        here = _checksum(observer, copy.of.sid, copy.original.node, copy.file)
-        there = _checksum(observer, copy.sid, copy.node, copy.file)
+        site = observer.site
+        both = site.inside(copy.of.sid, copy.original.node), site.inside(copy.sid, copy.node)
+        windows = both[1].is_windows()
+        if windows and copy.file.startswith("/"):
+            key = f"backup.restore.guests.{copy.of.sid}.checksum_file"
+            return Answer("not_there", f"{copy.of.sid} runs Windows, which has no {copy.file}; set {key}")
+        here, there = (checksum(guest, copy.file, site.clock.deadline(HASHED), windows=windows) for guest in both)
         if here != there:
             return no(f"{copy.file}: {here[:16]}… in {copy.of.sid}, {there[:16]}… in its copy")
         return yes(f"{copy.file} is {here[:16]}… in both")
 
     return Check.of(OTHER_CONTENT, "Restored content", "The copy has the original's content", ask)
-
-
-def _checksum(observer: Observer, sid: str, node: str, path: str) -> str:
-    ran = observer.site.inside(sid, node).run(observer.site.clock.deadline(HASHED), "sha256sum", path, reads=True)
-    if ran.status != 0 or (digest := _SUM.fullmatch(ran.out.strip())) is None:
-        raise ProtocolError(f"{sid}: `sha256sum {path}` ended with {ran.status}: {(ran.err or ran.out).strip()[:200]}")
-    return digest["sum"]

@@ -205,6 +205,16 @@ class Provable(Shape):
 
 
 @model
+class LastRestore(Shape):
+    """A guest's last proven restore, with its duration; without ``at`` it never had one."""
+
+    guest: str = ""
+    at: str = ""
+    run: str = ""
+    seconds: float | None = None
+
+
+@model
 class HistoryLine(LineData):
     """What earlier runs proved, and what can be proven."""
 
@@ -212,6 +222,8 @@ class HistoryLine(LineData):
 
     earlier: EarlierRuns = field(default_factory=EarlierRuns)
     wanted: Sequence[Provable] = ()
+    restores: Omitted[Sequence[LastRestore] | None] = None
+    """Each guest that needs a backup, if the inventory asks for complete restores."""
 
 
 @model

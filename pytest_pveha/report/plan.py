@@ -172,6 +172,8 @@ def _event(test: Row) -> str:
 
 def _where(test: Row) -> str:
     """Return the test's target, or its role if the node isn't known yet."""
+    if test["families"] == ["restore"] and len(test["targets"]) > 1:
+        return f"{len(test['targets'])} guests in turn"
     return str(test["targets"][0]["name"] if len(test["targets"]) == 1 else test["role"] or "the cluster")
 
 
@@ -293,16 +295,16 @@ def _left_out(document: Row) -> Iterator[str]:
 
 def _test(document: Row, number: int, test: Row, refused: Sequence[str] | None) -> Iterator[str]:
     targets = [target["name"] for target in test["targets"]]
-    on = f"one of {', '.join(targets)}" if len(targets) > 1 else "".join(targets)
+    falls = set(test["families"]) != {"restore"}
+    on = f"one of {', '.join(targets)}" if falls and len(targets) > 1 else ", ".join(targets)
     role = f" ({test['role']})" if test["role"] else ""
     what = ", ".join(test["breaks"]) or UNSAID
     long = f"about {length(test['expected_seconds'])}" if test["expected_seconds"] else "duration unknown"
     yield f"{number:>3}  {what}, on {on}{role}: {long}"
     yield f"     {test['title']}"
     yield f"     {test['id']}"
-    falls = set(test["families"]) != {"restore"}
-    for name in targets:
-        where = f"if it is {name}, " if len(targets) > 1 else ""
+    for name in targets if falls else targets[:1]:
+        where = f"if it is {name}, " if falls and len(targets) > 1 else ""
         guests = [_guest(guest) for guest in _down(document, test, name)] if falls else []
         yield f"     {where}down: {', '.join(guests) or 'no guest'}"
     if test["site_reset"]:

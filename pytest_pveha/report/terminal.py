@@ -7,7 +7,7 @@ from typing import Any
 
 from pytest_pveha.record.journal import Line
 from pytest_pveha.record.open_runs import open_faults
-from pytest_pveha.report import coverage, means, words
+from pytest_pveha.report import coverage, means, restores, words
 from pytest_pveha.report.summary import Open, summarise
 from pytest_pveha.terms import durations, figures
 from pytest_pveha.terms.verdicts import GATE, RUN, UNCOUNTED
@@ -40,6 +40,7 @@ def summary_lines(verdict: Mapping[str, Any], environment: Mapping[str, Any] | N
         lines += ["not covered by this run:", *(f"  {item}" for item in short.gaps)]
     if short.alerts:
         lines.append(f"alerts: {short.alerts}")
+    lines += restores.lines(verdict)
     if short.changed_levels:
         lines.append(f"levels changed by the inventory: {words.short('; '.join(short.changed_levels), 300)}")
     if short.repaired:

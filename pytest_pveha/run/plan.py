@@ -56,6 +56,8 @@ class Subject:
     feed: str | None = None
     switch: str | None = None
     storage: str | None = None
+    tier: str | None = None
+    """The tier whose guests are all its targets."""
     event: str | None = None
     """The event that the test judges, if it shares one with others."""
     of_all_roles: str = ""
@@ -268,6 +270,8 @@ def _targets(inventory: InventoryFile, scene: PlanScene, master: str | None, sub
         return [subject.node]
     if subject.feed is not None:
         return [name for name, node in inventory.model.nodes.items() if node.feed == (subject.feed,)]
+    if subject.tier is not None:
+        return [guest.id for guest in inventory.model.ha_guests if guest.tier == subject.tier]
     if subject.storage is not None:
         return [subject.storage]
     if subject.guest is not None and subject.declared is not None:

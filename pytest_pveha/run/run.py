@@ -75,6 +75,7 @@ from pytest_pveha.run.gate import Gate
 from pytest_pveha.run.guard import Guard
 from pytest_pveha.run.heal_register import HealRegister
 from pytest_pveha.run.permission import Permission
+from pytest_pveha.run.proven_restores import proven_restores
 from pytest_pveha.run.run_journal import RunJournal
 from pytest_pveha.run.run_plan import Plan
 from pytest_pveha.run.stop_requests import StopRequests
@@ -224,7 +225,8 @@ class Run:
                 campaign=None if plan.draw is None else Draw.from_json(plan.draw),
             )
         )
-        HistoryLine(EarlierRuns.from_json(plan.history.to_json()), Provable.each(plan.wanted)).write_to(journal.write)
+        earlier, restores = EarlierRuns.from_json(plan.history.to_json()), proven_restores(self.declared, plan.history)
+        HistoryLine(earlier, Provable.each(plan.wanted), restores).write_to(journal.write)
         SnapshotLine("found", self.found.to_json()).write_to(journal.write)
 
     def _wait_for_new_resources(self) -> None:

@@ -313,6 +313,11 @@ class Scenario:
         self._write_audit(check, answer)
         self.claim(violations([check]), none=True)
 
+    def check_each(self, checks: Iterable[Check]) -> None:
+        """Ask these checks one after the other, like ``check``. There may be none."""
+        for check in checks:
+            self.check(check)
+
     def confirm(self, what: str, found: object, wanted: object = True) -> None:
         """Write what a test has found out by itself, and claim that it is what is wanted.
 

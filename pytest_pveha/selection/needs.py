@@ -11,12 +11,20 @@ from pytest_pveha.faults.means import impossible
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.power import controls
 from pytest_pveha.inventory.rooms import third_room
-from pytest_pveha.selection.targets import ROLE, corosync_links, feeds, names_switches, only_ring_switch, switches
+from pytest_pveha.selection.targets import (
+    ROLE,
+    corosync_links,
+    feeds,
+    names_switches,
+    only_ring_switch,
+    switches,
+    whole_tiers,
+)
 
 WORDS = (
     "any_bmc", "backup", "bmcs", "ceph", "even", "feeds", "guests", "links", "live_restore", "losses", "mains",
     "manual_failover", "nodes", "pbs", "proxmox", "quorum_device", "replication", "restore", "rooms", "second_link",
-    "services", "storages", "switch_hand", "switches", "tiebreaker", "tiebreaker_node",
+    "services", "storages", "switch_hand", "switches", "tiebreaker", "tiebreaker_node", "whole_tiers",
 )  # fmt: skip
 """The arguments of the marker ``needs``."""
 
@@ -171,6 +179,8 @@ def _missing(item: pytest.Item, needs: dict[str, Any], inventory: InventoryFile)
         restore = inventory.model.backup.restore if inventory.model.backup is not None else None
         if restore is None or not restore.live:
             return "the inventory does not ask for live restores (backup.restore.live)"
+    if needs.get("whole_tiers") and not whole_tiers(inventory):
+        return "the inventory names no tier to restore completely (backup.restore.whole_tiers)"
     for block in ("ceph", "backup", "quorum_device", "replication", "services", "storages"):
         if needs.get(block) and getattr(inventory.model, block) in (None, {}):
             return f"the inventory has no {block} block"

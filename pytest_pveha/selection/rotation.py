@@ -1,12 +1,20 @@
-"""Tests of single guests take one guest of each tier. The guests take turns, the one with the oldest proof first."""
+"""Tests of single guests take one guest of each tier; restores as many as fit into their budget, if there is one.
+
+The guests take turns, the one with the oldest proof first.
+"""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Sequence
 
+from pytest_pveha.clock import LiveClock
+from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.history import History
+from pytest_pveha.history.restores import last_restores
+from pytest_pveha.inventory import Inventory
 from pytest_pveha.inventory.workload import Guest
+from pytest_pveha.selection.waivers import waives
 from pytest_pveha.terms.guest_id import GuestId
 
 
@@ -26,5 +34,33 @@ def guests_in_turn(guests: Sequence[Guest], test: str, history: History, typed: 
     due: dict[str, str] = {}
     for guest in sorted(guests, key=lambda guest: turns.get(f"{test}[{guest.id}]", "")):
         due.setdefault(guest.tier, guest.id)
-    numbers, chosen = set(re.findall(r"\d+", typed)), set(due.values())
+    return _with_typed(guests, set(due.values()), typed)
+
+
+def restores_in_turn(model: Inventory, test: str, history: History, typed: str = "") -> list[str] | None:
+    """Return the guests that the restore test takes, like ``guests_in_turn``; None if the site has no budget for that.
+
+    The first in turn is taken even if it doesn't fit. A guest that was never timed counts like the slowest one.
+    """
+    backup = model.backup
+    if backup is None or backup.restore is None or backup.restore.budget is None:
+        return None
+    proven = {row.guest: place for place, row in enumerate(last_restores(history, GuestRestored.kind))}
+    due = [guest.id for guest in model.ha_guests if not backup.tiers or guest.tier in backup.tiers]
+    known = {sid: seconds for sid in due if (seconds := history.seconds.get(f"{test}[{sid}]"))}
+    slowest = max(known.values(), default=GuestRestored.takes)
+    today = LiveClock().utc().date()
+    waivers = [waiver for waiver in model.waivers if today <= waiver.expires]
+    waived = {sid for sid in due if any(waives(waiver, f"{test}[{sid}]") for waiver in waivers)}
+    chosen: set[str] = set()
+    left = backup.restore.budget
+    for sid in sorted((sid for sid in due if sid not in waived), key=lambda sid: proven.get(sid, -1)):
+        if (seconds := known.get(sid, slowest)) <= left or not chosen:
+            chosen.add(sid)
+            left -= seconds
+    return _with_typed(model.ha_guests, chosen | waived, typed) or None
+
+
+def _with_typed(guests: Sequence[Guest], chosen: set[str], typed: str) -> list[str]:
+    numbers = set(re.findall(r"\d+", typed))
     return [guest.id for guest in guests if guest.id in chosen or GuestId.of(guest.id).number in numbers]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from dataclasses import replace
 from functools import cached_property
 from typing import Any
 
@@ -72,6 +73,9 @@ class SuiteTest:
         if self._marked is None:
             return None
         declared = self._marked.on_site(self._inventory.model)
+        if "whole_tier" in self.params:  # the mark has the time for one guest
+            guests = sum(guest.tier == self.params["whole_tier"] for guest in self._inventory.model.ha_guests)
+            return replace(declared, expected=declared.expected * guests)
         if LOST & self.fixtures and self.params.get("victim") in LED:
             return declared.with_another_master()
         return declared

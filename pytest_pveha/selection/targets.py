@@ -19,7 +19,7 @@ ROOM_ROLES = ("other-room", "room-with-master")
 ROLE = re.compile(r"each|fullest|other(?:-\d+|-room)?|others(?:-\d+)?|crm-master(?:\+\d+)?|room(?:-with-master)?")
 """What the marker ``roles`` may name: a role, or the ids of several."""
 
-PARAMETRISED = ("victim", "minority", "room", "node", "guest", "link", "feed", "switch", "served")
+PARAMETRISED = ("victim", "minority", "room", "node", "guest", "link", "feed", "switch", "served", "whole_tier")
 """The fixtures that name a target, in the order in which an id lists them."""
 
 
@@ -37,6 +37,7 @@ def targets(inventory: InventoryFile, scope: str, roles: Sequence[str]) -> dict[
         "feed": feeds(inventory),
         "switch": switches(inventory),
         "served": list(inventory.model.storages),
+        "whole_tier": whole_tiers(inventory),
     }
     if scope == "all":
         others = [f"other-{number}" for number in range(1, len(nodes))]
@@ -106,6 +107,12 @@ def switches(inventory: InventoryFile) -> list[str]:
     ]
     device = inventory.model.quorum_device
     return list(dict.fromkeys([*names, *([device.switch] if device and device.switch else [])]))
+
+
+def whole_tiers(inventory: InventoryFile) -> list[str]:
+    """Return the tiers that are restored completely."""
+    backup = inventory.model.backup
+    return list(backup.restore.whole_tiers) if backup and backup.restore else []
 
 
 def names_switches(inventory: InventoryFile) -> bool:

@@ -231,6 +231,9 @@ ANSWERS: dict[str, Point] = {
     "backup_server_guest": _point("the number of the guest that is the backup server; 0: it is a machine of its own"),
     "restore_speed": _point("bytes per second of a restore"),
     "restore_unlocks": _point("whether a guest that was restored is unlocked", "guest"),
+    "failed_units": _point("the systemd units that have failed in the guest", "guest"),
+    "listening_ports": _point("the TCP ports that programs in the guest list as listening", "guest"),
+    "application_error": _point("why a client in the guest, such as pg_isready, fails; empty: it succeeds", "guest"),
     # monitoring
     "alert_conditions": _point("what the monitoring's rules find now: pairs of a rule's name and a node's or guest's"),
     "alert_delay": _point("seconds for which a rule's condition must hold before its alert begins", "rule"),

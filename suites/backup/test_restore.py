@@ -1,25 +1,26 @@
-"""One guest of each tier is restored from its newest backup as a copy beside it, and the copy is removed.
+"""A guest is restored from its newest backup as a copy beside it, and the copy is removed.
 
 The copy has an id of its own, and its network links are down. So nobody can reach its application: the restore counts
-as complete when a VM's agent or a container's shell answers.
+as complete when a VM's agent or a container's shell answers, and the application is checked from inside.
 """
+
+from functools import partial
 
 import pytest
 
-from pytest_pveha.judge import backup_age, restore_time
+from pytest_pveha.judge import backup_age, restore_time, tier_restore_time
 from pytest_pveha.observe.copies import answers_inside, restored, runs, unlocked
 from pytest_pveha.readiness.backups import verified
 from pytest_pveha.readiness.copies import apart, same_content, untouched
+from pytest_pveha.readiness.inside_copies import application
 
 BLAST = "no guest goes down; writing a copy at full speed may slow the guests on its storage"
 
 
-@pytest.mark.destructive(blast=BLAST, expected="3 min", breaks=("guest-restored",))
-@pytest.mark.needs(restore=True)
-def test_restored_beside_itself(protected, faults, run, objectives):
-    """A guest's newest backup is recent enough, and restoring it yields the same guest within the restore RTO."""
-    run.check(verified(protected))
-    with faults.guest_restored(protected) as copy:
+def restore_beside_itself(guest, faults, run, objectives):
+    """Restore the guest, check its copy, and remove that."""
+    run.check(verified(guest))
+    with faults.guest_restored(guest) as copy:
         run.expect(restored(copy), within="24 h")
         run.expect(unlocked(copy), within="1 min")
         run.start(copy)
@@ -27,11 +28,19 @@ def test_restored_beside_itself(protected, faults, run, objectives):
         run.expect(answers_inside(copy), within="20 min")
         run.check(apart(copy))
         run.check(same_content(copy))
+        run.check_each(application(copy))
         run.check(untouched(copy))
 
     marks = [restored(copy), runs(copy), answers_inside(copy)]
-    run.claim(restore_time(protected, until=marks), at_most=objectives.restore_rto)
-    run.claim(backup_age([protected]), at_most=objectives.restore_rpo)
+    run.claim(restore_time(guest, until=marks), at_most=objectives.restore_rto)
+    run.claim(backup_age([guest]), at_most=objectives.restore_rpo)
+
+
+@pytest.mark.destructive(blast=BLAST, expected="3 min", breaks=("guest-restored",))
+@pytest.mark.needs(restore=True)
+def test_restored_beside_itself(protected, faults, run, objectives):
+    """A guest's newest backup is recent enough, and restoring it yields the same guest within the restore RTO."""
+    restore_beside_itself(protected, faults, run, objectives)
 
 
 @pytest.mark.destructive(blast=BLAST, expected="3 min", breaks=("guest-restored",))
@@ -46,7 +55,17 @@ def test_live_restored_beside_itself(protected, guests, faults, run, objectives)
         run.expect(restored(copy), within="24 h")
         run.expect(unlocked(copy), within="1 min")
         run.check(same_content(copy))
+        run.check_each(application(copy))
         run.check(untouched(copy))
 
     run.claim(restore_time(vm, until=[runs(copy), answers_inside(copy)]), at_most=objectives.restore_rto)
     run.claim(backup_age([vm]), at_most=objectives.restore_rpo)
+
+
+@pytest.mark.destructive(blast=BLAST, expected="3 min", breaks=("guest-restored",))
+@pytest.mark.needs(whole_tiers=True)
+def test_whole_tier_restored(whole_tier, faults, run, objectives):
+    """All guests of a tier are restored in time, one after the other in their start order."""
+    run.one_by_one(whole_tier.guests, partial(restore_beside_itself, faults=faults, run=run, objectives=objectives))
+
+    run.claim(tier_restore_time(whole_tier), at_most=whole_tier.restore_rto)

@@ -15,7 +15,8 @@ from worlds import embedded_site
 
 from pytest_pveha.clock import SECOND, Clock, Deadline
 from pytest_pveha.errors import Inconclusive, ProtocolError
-from pytest_pveha.handles.agent import Agent
+from pytest_pveha.handles import guest_system
+from pytest_pveha.handles.agent import Agent, CannotRun
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.judge.measures import writes
 from pytest_pveha.judge.records import FaultRecord, TestFacts
@@ -158,6 +159,9 @@ def test_an_agent_answers(way: tuple[Agent, Clock]) -> None:
     while (ended := agent.ended(pid, soon())) is None:
         clock.sleep(0.1)
     assert ended == (0, "", "")
+    assert agent.is_windows(soon()) is False
+    with pytest.raises(CannotRun):
+        agent.run(soon(), "pveha-no-such-program")
     for gone in (pid, 4711):  # what has ended is told once
         with pytest.raises(ProtocolError, match=r"(?i)Agent error: .*pid"):
             agent.ended(gone, soon())
@@ -254,3 +258,8 @@ def test_what_the_handle_asks_is_what_the_agent_answers(make: Callable[[str], Si
     assert asked.utc - 120 * SECOND < seconds < answered.utc + 120 * SECOND
     assert way.frozen(ample()) is False
     assert way.system(ample())
+    closed = guest_system.listening_ports(way, ample(), windows=False)
+    way.run(ample(), "/bin/sh", "-c", "busybox httpd -p 8080 -h /tmp >/dev/null 2>&1")
+    assert guest_system.listening_ports(way, ample(), windows=False) - closed == {8080}
+    with pytest.raises(CannotRun):
+        guest_system.system_state(way, ample())

@@ -101,6 +101,23 @@ SITES: dict[str, Played] = {
             "objectives": {"tiers": {"gold": {"rto": "5 min"}, "silver": {"rto": "8 min"}}, "restore_rto": "15 min"},
         }
     ),
+    "complete restores": played(
+        {
+            "backup": {
+                "storage": "pbs1",
+                "restore": {
+                    "ids": [9000, 9009],
+                    "storage": "local-lvm",
+                    "check_inside": True,
+                    "boot_within": "1 min",
+                    "checksum_file": "fixed.bin",
+                    "guests": {"vm:101": {"command": ["pg_isready"]}},
+                    "whole_tiers": {"gold": "5 min"},
+                },
+            },
+            "objectives": {"tiers": {"gold": {"rto": "5 min"}, "silver": {"rto": "8 min"}}, "restore_rto": "15 min"},
+        }
+    ),
     "bonds": played(
         simulator={
             "bonds": {

@@ -10,6 +10,7 @@ from fake_site import ManualClock, fake_observer, state
 
 from pytest_pveha.clock import SECOND, Instant, LiveClock
 from pytest_pveha.errors import AuthRefused, ProtocolError
+from pytest_pveha.handles.agent import Agent
 from pytest_pveha.handles.backups import Backups
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.inventory import InventoryFile
@@ -63,6 +64,7 @@ def observer_of(world: World, *guests: Guest, storage: str = "local-lvm", **more
     api = cast("PveApi", PlayedApi(world))
     block = Backup(storage="pbs1", restore=Restore(ids=(9000, 9009), storage=storage))
     clock = state(ManualClock(), now=lambda: Instant(world.timeline.now, round(world.utc() * SECOND)))
+    more.setdefault("inside", lambda sid, node: Agent(sid, node, api))
     return fake_observer(
         **{"api": api, "clock": clock, "guests": guests, "nodes": world.nodes, "backups": Backups(api, block), **more}
     )

@@ -38,7 +38,7 @@ def test_the_approver_reads_that_a_restore_may_slow_guests() -> None:
     """Nothing limits its rate."""
     tests = [test for name, test in vars(test_restore).items() if name.startswith("test_")]
     blasts = [mark.kwargs["blast"] for test in tests for mark in test.pytestmark if mark.name == "destructive"]
-    assert ["slow" in blast for blast in blasts] == [True, True]
+    assert ["slow" in blast for blast in blasts] == [True, True, True]
 
 
 @pytest.mark.proof

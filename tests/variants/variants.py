@@ -42,6 +42,7 @@ ONE_LOSS = f"{POWER_LOSS}::test_power_loss_of_one_node[other-1]"
 IN_TURN = "guests/test_each_guest.py::test_in_its_turn_after_others"
 RESTORE = "backup/test_restore.py::test_restored_beside_itself"
 LIVE = "backup/test_restore.py::test_live_restored_beside_itself"
+WHOLE_TIER = "backup/test_restore.py::test_whole_tier_restored"
 SILENT = "storage/test_shared_storage.py::test_guests_outlast_a_silent_server"
 FAILOVER = "storage/test_replication_failover.py::test_failover_to_a_replica"
 RESTARTS = f"{ROLLING}::test_rolling_restart_of_ha"
@@ -151,6 +152,8 @@ class Variant:
             absent.add("backup/test_restore.py")
         elif not restore.get("live"):
             absent.add(LIVE)
+        if restore is not None and not restore.get("whole_tiers"):
+            absent.add(WHOLE_TIER)
         if "ceph" not in self.blocks:
             absent |= set(CEPH_SUITES)
         if "storages" not in self.blocks:
@@ -413,6 +416,17 @@ VARIANTS: Sequence[Variant] = (
         may=BOUND,
     ),
     Variant("backed-up", backed_up(), quick=RESTORE),
+    Variant(
+        "restored-completely-from-files",
+        {
+            **backed_up(
+                budget="9 min", check_inside=True, guests={"ct:101": {"command": ["curl"]}}, whole_tiers={"gold": "1 h"}
+            ),
+            "guests": guests(*THREE, kind="ct"),
+        },
+        {"guests": [], "backup": {"files": True}},
+        quick=WHOLE_TIER,
+    ),
     Variant(
         "backed-up-encrypted-and-live",
         backed_up(live=True),

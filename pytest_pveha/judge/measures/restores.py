@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from typing import Any, Final
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, Final, Protocol
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.measured import Measured, at_least, between, seconds_up
-from pytest_pveha.judge.records import SECOND, TestFacts, real, strings
+from pytest_pveha.judge.records import SECOND, TestFacts, integer, real, strings
 from pytest_pveha.judge.registry import Definition, HasName, HasSid, Measure
+from pytest_pveha.terms.durations import length
 
 MIB: Final = 1 << 20
 
@@ -64,6 +66,107 @@ def _speed(params: Mapping[str, Any], reached: list[str], test: TestFacts, asked
     if not size or not reached or high is None or high <= asked:
         return []
     return [f"{size / MIB / ((high - asked) / SECOND):.0f} MiB/s"]
+
+
+class WholeTier(Protocol):
+    """A tier's guests in start order, and the cluster's other guests."""
+
+    @property
+    def name(self) -> str: ...
+    @property
+    def guests(self) -> Sequence[HasSid]: ...
+    @property
+    def others(self) -> Sequence[int | None]:
+        """The bytes of each other guest's newest backup; None if it has none."""
+
+
+@dataclass(frozen=True, slots=True)
+class TierRestore:
+    """The restores of a tier's guests, one after the other."""
+
+    took: Measured
+    guests: int
+    size: int
+    """The bytes of their backups, as the storage lists them."""
+    copying: float
+    """The part of ``took`` in which data was restored. The rest is starts and boots."""
+    others: int
+    """How many other guests have a backup; ``others_size`` has the bytes."""
+    others_size: int
+    unsaved: int
+    """How many other guests have none."""
+
+    @property
+    def throughput(self) -> float | None:
+        """Bytes per second."""
+        return self.size / self.copying if self.size > 0 and self.copying > 0 else None
+
+    @property
+    def estimate(self) -> float | None:
+        """The seconds for all guests with a backup, if the others restore and boot as these did."""
+        if self.throughput is None or self.took.value is None:
+            return None
+        boot = (self.took.value - self.copying) / self.guests
+        return self.took.value + self.others_size / self.throughput + self.others * boot
+
+    @property
+    def remark(self) -> str:
+        """Throughput and estimate in words; empty if they are unknown."""
+        if self.throughput is None or self.estimate is None:
+            return ""
+        unsaved = f", without {self.unsaved} that have no backup" if self.unsaved else ""
+        return (
+            f"{self.throughput / MIB:.1f} MiB/s; estimate for all {self.guests + self.others} guests, not measured: "
+            f"{length(self.estimate)}{unsaved}"
+        )
+
+
+def tier_restore(test: TestFacts, params: Mapping[str, Any]) -> TierRestore:
+    """Add up the restores of the guests that the claim names.
+
+    Raises:
+        Inconclusive: one of them wasn't measured.
+    """
+    marks = {claim.subject: strings(claim.params.get("marks")) for claim in test.claims if "marks" in claim.params}
+    sids = strings(params.get("guests"))
+    if not sids:
+        raise Inconclusive("the claim names no guest")
+    whole = [judge_restore_time(test, sid, {"marks": list(marks.get(sid, ()))}) for sid in sids]
+    copying = [judge_restore_time(test, sid, {"marks": list(marks[sid][:1])}) for sid in sids]
+    low, highs = sum(one.low for one in whole), [one.high for one in whole if one.high is not None]
+    took = Measured(None, low, None, "s", censored=True)
+    if len(highs) == len(whole):
+        took = Measured((low + sum(highs)) / 2, low, sum(highs), "s")
+    return TierRestore(
+        took,
+        len(sids),
+        size=sum(integer(fault.params.get("size")) or 0 for fault in test.faults if fault.restores in sids),
+        copying=sum(one.value or 0 for one in copying),
+        others=max(0, integer(params.get("others")) or 0),
+        others_size=max(0, integer(params.get("others_size")) or 0),
+        unsaved=max(0, integer(params.get("unsaved")) or 0),
+    )
+
+
+def judge_tier_restore_time(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
+    """Return the sum of the guests' restore times; the reason has throughput and estimate."""
+    del subject
+    tier = tier_restore(test, params)
+    return replace(tier.took, about=tier.remark)
+
+
+@Definition(
+    judge_tier_restore_time,
+    "s",
+    above="restoring all guests of tier {subject} took {value} (objective: {objective})",
+    remedy="Check the speed of the backup server, its network and the target storage, or move large guests to a tier "
+    "that can wait",
+)
+def tier_restore_time(tier: WholeTier) -> Measure:
+    """How long the guests of a tier take to restore one after the other, in seconds. Each needs a ``restore_time``."""
+    sizes = [size for size in tier.others if size is not None]
+    others = {"others": len(sizes), "others_size": sum(sizes), "unsaved": len(tier.others) - len(sizes)}
+    return Measure(subject=tier.name, params={"guests": [guest.sid for guest in tier.guests], **others})
 
 
 def judge_backup_age(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:

@@ -250,3 +250,77 @@ def restored_content_differs(site: Site) -> None:
         return replace(backup, content=site.guests[vmids.index(backup.vmid) - 1].sid)
 
     site.replace("backup", neighbours)
+
+
+_RESTORED = "suites/backup/test_restore.py::test_restored_beside_itself[vm:101]"
+
+
+@defect(
+    "a restored guest boots, and its database never finishes its recovery",
+    "the backup was made without freezing the file systems, and the database's log is on another disk",
+    caught_by=_RESTORED,
+    verdict="rejected",
+    finds="copy-command-failed",
+    naming=("vm:101", "pg_isready", "rejecting connections"),
+    site="complete restores",
+)
+def restored_database_is_broken(site: Site) -> None:
+    site.replace("application_error", lambda error, guest: "rejecting connections" if guest.content else error)
+
+
+@defect(
+    "a unit fails in a restored guest that works in the original; another one has failed in both",
+    "it needs a disk that the backup leaves out",
+    caught_by=_RESTORED,
+    verdict="accepted",
+    finds="copy-units-failed",
+    naming=("vm:101", "failed in vm:9000: srv-data.mount"),
+    site="complete restores",
+)
+def restored_unit_fails(site: Site) -> None:
+    site.replace("failed_units", lambda units, guest: ["fwupd.service", *["srv-data.mount"] * bool(guest.content)])
+
+
+@defect(
+    "a restored Windows guest doesn't listen on the port of its database",
+    "somebody started the service by hand, and it doesn't start at boot",
+    caught_by="suites/backup/test_restore.py::test_restored_beside_itself[vm:102]",
+    verdict="accepted",
+    finds="copy-ports-closed",
+    naming=("vm:102", "TCP 1433"),
+    site="complete restores",
+)
+def restored_windows_lacks_a_port(site: Site) -> None:
+    _runs_windows(site, 102)
+    site.replace("listening_ports", lambda ports, guest: ports if guest.content else (*ports, 1433))
+
+
+@defect(
+    "a canary runs Windows, so nobody can tell whether it writes",
+    "it was cloned from the site's usual template",
+    caught_by=_RESTORED,
+    verdict="inconclusive",
+    finds="guest-cannot-write",
+    naming=("vm:101 runs Windows",),
+    site="complete restores",
+    long=True,
+)
+def canary_runs_windows(site: Site) -> None:
+    _runs_windows(site, 101)
+
+
+def _runs_windows(site: Site, vmid: int) -> None:
+    site.replace("guest_config", lambda config, guest: config | {"ostype": "win11"} if guest.vmid == vmid else config)
+
+
+@defect(
+    "each guest is restored within the objective for one guest, but a whole tier takes too long",
+    "the time was promised after a test with one guest",
+    caught_by="suites/backup/test_restore.py::test_whole_tier_restored[gold]",
+    verdict="rejected",
+    finds="tier_restore_time",
+    naming=("gold", "MiB/s"),
+    site="complete restores",
+)
+def tier_restore_slow(site: Site) -> None:
+    site.replace("restore_speed", lambda speed: speed / 3)

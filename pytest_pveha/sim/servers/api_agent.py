@@ -11,7 +11,7 @@ from typing import Any
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.servers.api_guests import guest_at
 from pytest_pveha.sim.servers.api_registry import PARAMETERS, ApiError, Call, route
-from pytest_pveha.sim.world.canaries import PROGRAMS
+from pytest_pveha.sim.world.guest_programs import installed, is_windows
 from pytest_pveha.sim.world.model import Guest, GuestProcess
 
 _AGENT = "/nodes/{node}/qemu/{vmid}/agent"
@@ -46,7 +46,9 @@ def agent_host_name(call: Call, node: str, vmid: str) -> dict[str, Any]:
 @route("GET", f"{_AGENT}/get-osinfo", AUDIT, _VM)
 def agent_osinfo(call: Call, node: str, vmid: str) -> dict[str, Any]:
     """Return the guest's operating system."""
-    answering(call, vmid)
+    guest, _ = answering(call, vmid)
+    if is_windows(call.world, guest):
+        return {"result": {"id": "mswindows", "pretty-name": "Windows Server 2022 Standard", "version-id": "2022"}}
     return {"result": {"id": "debian", "pretty-name": "Debian GNU/Linux 12 (bookworm)", "version-id": "12"}}
 
 
@@ -66,7 +68,7 @@ def agent_exec(call: Call, node: str, vmid: str) -> dict[str, Any]:
     if len(given) > _LONGEST_INPUT:
         raise ApiError(400, PARAMETERS, {"input-data": f"value may only be {_LONGEST_INPUT} characters long"})
     guest, process = answering(call, vmid)
-    if words[0] not in PROGRAMS:
+    if words[0] not in installed(call.world, guest):
         why = f"Failed to execute child process “{words[0]}” (No such file or directory)"  # GLib, gspawn.c
         raise ApiError(500, f"Agent error: Guest agent command failed, error was '{why}'")
     return {"pid": call.world.canaries.start(guest, process, words, given)}

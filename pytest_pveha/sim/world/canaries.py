@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 from uuid import NAMESPACE_OID, uuid5
 
 from pytest_pveha.clock import SECOND
+from pytest_pveha.sim.world import guest_programs
 from pytest_pveha.sim.world.model import Guest, GuestProcess
 
 if TYPE_CHECKING:
@@ -22,8 +23,6 @@ if TYPE_CHECKING:
 MARK: Final = "# pveha-ledger 1"
 """The program's first line."""
 
-PROGRAMS: Final = frozenset({"/bin/sh", "true", "sha256sum"})
-"""The programs that a guest can run."""
 TAKES: Final = (20_000_000, 30_000_000)
 """How long the writes take, one after the other (ns)."""
 _CENTI: Final = 10_000_000
@@ -114,12 +113,9 @@ class Canaries:
         """Run a program in the guest; return its status, output and errors."""
         if list(words[:3]) == ["/bin/sh", "-s", "--"] and given.split("\n", 1)[0] == MARK:
             return self._program(guest, process, words[3:])
-        if list(words) == ["true"]:
-            return 0, "", ""
-        if len(words) == 2 and words[0] == "sha256sum":
-            text = f"{guest.content or guest.sid} {words[1]}"
-            return 0, f"{hashlib.sha256(text.encode()).hexdigest()}  {words[1]}\n", ""
-        return 127, "", f"{words[0] if words else ''}: not found\n"
+        if words and words[0] in guest_programs.installed(self._world, guest):
+            return guest_programs.run(self._world, guest, words)
+        return 127, "", f'lxc-attach: No such file or directory - Failed to exec "{words[0] if words else ""}"\n'
 
     def _program(self, guest: Guest, process: GuestProcess, words: Sequence[str]) -> tuple[int, str, str]:
         verb, folder, tag, *more = words

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from pytest_pveha.errors import Inconclusive
-from pytest_pveha.judge.measures.restores import judge_backup_age, judge_restore_time
+from pytest_pveha.judge.measures.restores import judge_backup_age, judge_restore_time, tier_restore
 from pytest_pveha.judge.records import SECOND, FaultRecord, TestFacts
-from pytest_pveha.record.kinds import BackupLine, ExpectLine
+from pytest_pveha.record.kinds import BackupLine, ClaimLine, ExpectLine
 
 MARKS = {"marks": ["vm:101 is restored", "the copy of vm:101 answers inside"]}
 
@@ -78,3 +78,40 @@ def test_an_age_has_its_error() -> None:
     for rows in ([], [{**row, "guest": "vm:102"}], [{**row, "least": 30000.0}], [{**row, "most": "x"}]):
         with pytest.raises(Inconclusive):
             judge_backup_age(TestFacts("t", backups=[BackupLine.from_json(row) for row in rows]), "vm:101", {})
+
+
+TIER = {"guests": ["vm:101", "ct:102"], "others": 3, "others_size": 3000 << 20, "unsaved": 1}
+
+
+def tier() -> TestFacts:
+    """A test that restored 600 MiB in 30 s and 400 MiB in 20 s, an hour apart. They booted in 15 s and 5 s."""
+    test = TestFacts("t")
+    for sid, mib, asked, copied, up in (("vm:101", 600, 100, 130, 145), ("ct:102", 400, 3700, 3720, 3725)):
+        fault = FaultRecord(sid, "GuestRestored", {"size": mib << 20}, "t", restores=sid)
+        fault.before = fault.after = asked * SECOND
+        test.faults.append(fault)
+        marks = {f"{sid} is restored": copied, f"{sid} responds": up}
+        test.expects += [ExpectLine.from_json(met(mark, at - 1, at + 1)) for mark, at in marks.items()]
+        test.claims.append(ClaimLine("restore_time", sid, {"marks": list(marks)}))
+    return test
+
+
+def test_a_tier_takes_the_sum_of_its_restores_and_gives_an_estimate_for_all() -> None:
+    found = tier_restore(tier(), TIER)
+    assert (found.took.low, found.took.value, found.took.high) == (68, 70, 72)
+    assert found.throughput == 20 << 20
+    assert found.estimate == 70 + 3000 / 20 + 3 * 10
+    assert "estimate for all 5 guests, not measured" in found.remark
+
+
+@pytest.mark.parametrize("guests", [["vm:101", "vm:103"], []])
+def test_a_tier_with_a_guest_that_was_not_restored_has_no_time(guests: list[str]) -> None:
+    with pytest.raises(Inconclusive):
+        tier_restore(tier(), TIER | {"guests": guests})
+
+
+def test_a_tier_with_a_guest_that_never_booted_has_no_end_and_no_estimate() -> None:
+    test = tier()
+    test.expects[-1] = ExpectLine("ct:102 responds", 600.0, "not_met")
+    found = tier_restore(test, TIER)
+    assert (found.took.high, found.estimate, found.remark) == (None, None, "")

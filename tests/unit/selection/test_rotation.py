@@ -2,10 +2,18 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from pytest_pveha.history import History
 from pytest_pveha.history.entry import Entry, Past
-from pytest_pveha.inventory.workload import Guest
-from pytest_pveha.selection.rotation import guests_in_turn
+from pytest_pveha.history.restores import last_restores
+from pytest_pveha.history.samples import RESTORE, Sample
+from pytest_pveha.inventory import Inventory
+from pytest_pveha.inventory.storage import Backup
+from pytest_pveha.inventory.workload import Guest, Waiver
+from pytest_pveha.judge.coverage import Cell, Proof
+from pytest_pveha.record.kinds import LastRestore
+from pytest_pveha.selection.rotation import guests_in_turn, restores_in_turn
 
 TEST = "suites/guests/test_each_guest.py::test_killed"
 TIERS = {"vm:101": "gold", "vm:102": "gold", "ct:103": "gold", "vm:104": "silver"}
@@ -38,3 +46,58 @@ def test_a_guest_that_the_test_does_not_apply_to_blocks_no_other() -> None:
 
 def test_a_guest_on_the_command_line_is_taken_out_of_turn() -> None:
     assert taken(("vm:101", "accepted"), typed="test_killed[vm:101]") == ["vm:101", "vm:102", "vm:104"]
+
+
+def restored(*runs: tuple[str, float]) -> History:
+    """Return the history of these runs, each with the guest that it restored and the minutes that this took."""
+    entries = []
+    for number, (sid, minutes) in enumerate(runs):
+        past = Past(f"r{number}", "2026-01-01", "accepted", {}, False)
+        proof = Proof(Cell("guest-restored", "", sid), past.at, past.run, TEST)
+        sample = Sample(RESTORE, sid, f"{TEST}[{sid}]", "", 60 * minutes, 0, 0)
+        entries.append(Entry("", "", "", True, past, proofs=(proof,), samples=(sample,)))
+    return History(
+        runs=tuple(entry.past for entry in entries),
+        proofs=tuple(entry.proofs[0] for entry in entries),
+        seconds={f"{TEST}[{sid}]": 60 * minutes for sid, minutes in runs},
+        entries=tuple(entries),
+    )
+
+
+def in_budget(budget: str | None, history: History, waived: str = "", **backup: Any) -> list[str] | None:
+    restore = {"ids": (9000, 9009), "storage": "local"} | ({"budget": budget} if budget else {})
+    waiver = Waiver.model_validate({"test": f"{TEST}[{waived}]", "reason": "x", "owner": "x", "expires": "2999-01-01"})
+    block = Backup.model_validate({"storage": "pbs1", "restore": restore, **backup})
+    fields: dict[str, Any] = {"guests": GUESTS, "backup": block, "waivers": [waiver]}
+    return restores_in_turn(Inventory.model_construct(**fields), TEST, history)
+
+
+def test_restores_fill_their_budget_with_the_oldest_proofs() -> None:
+    history = restored(("vm:104", 10), ("ct:103", 50), ("vm:102", 10), ("vm:101", 10))
+    assert in_budget("60 min", history) == ["ct:103", "vm:104"]
+    assert in_budget("25 min", history) == ["vm:102", "vm:104"]
+    assert in_budget("2 h", history) == list(TIERS)
+    assert in_budget(None, history) is None
+
+
+def test_a_guest_that_was_never_restored_is_first_and_counts_like_the_slowest() -> None:
+    assert in_budget("7 min", History()) == ["vm:101", "vm:102"]
+    assert in_budget("45 min", restored(("vm:101", 30), ("vm:102", 10))) == ["vm:102", "ct:103"]
+
+
+def test_a_guest_that_is_larger_than_the_budget_gets_its_turn() -> None:
+    history = restored(("ct:103", 50), ("vm:104", 10), ("vm:102", 10), ("vm:101", 10))
+    assert in_budget("25 min", history) == ["ct:103"]
+
+
+def test_guests_without_a_restore_test_take_no_budget() -> None:
+    assert in_budget("3 min", History(), waived="vm:101") == ["vm:101", "vm:102"]
+    assert in_budget("3 min", History(), tiers=("silver",)) == ["vm:104"]
+
+
+def test_the_last_restore_has_the_time_of_its_own_run() -> None:
+    history = restored(("vm:101", 30), ("vm:102", 10), ("vm:101", 2))
+    assert last_restores(history, "guest-restored") == [
+        LastRestore("vm:102", "2026-01-01", "r1", 600),
+        LastRestore("vm:101", "2026-01-01", "r2", 120),
+    ]

@@ -38,7 +38,7 @@ WHAT_FOR = {
     "SDN.Use": "to plug a copy into the guest's bridge, its link down",
     "Sys.Modify": "to make a privileged container",
     "VM.GuestAgent.Audit": "to ask a guest's agent whether it responds",
-    "VM.GuestAgent.Unrestricted": "to count a canary's writes",
+    "VM.GuestAgent.Unrestricted": "to run programs in canaries and restored copies",
 }
 """Privileges that our API token needs for our calls, by the REST schema (PVE 8.4 and 9)."""
 

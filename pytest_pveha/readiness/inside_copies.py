@@ -1,0 +1,147 @@
+"""Checks of the application in a restored copy: the site's own command, failed units, and listening ports.
+
+A copy has no network, so units and ports may differ from the original's on a healthy site. These checks only warn.
+The original is only read; the site's command runs in the copy alone.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from pytest_pveha.errors import CantTell, NotMet
+from pytest_pveha.handles import guest_system
+from pytest_pveha.handles.agent import CannotRun, Inside
+from pytest_pveha.observe.answer import Answer, cant_tell, no, wrong, yes
+from pytest_pveha.observe.condition import Condition, wait_until
+from pytest_pveha.observe.copies import RestoredCopy, reaches, settings_of
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.readiness.check import Ask, Check
+from pytest_pveha.terms.finding import Code, define
+
+AGAIN = 5.0
+"""Seconds between two tries."""
+GUEST_TIMEOUT = 30.0
+"""Seconds allowed for one of our own programs in a guest."""
+PORTS = 180.0
+"""Most seconds to wait for ports. Windows starts its delayed services two minutes after the boot."""
+BOOTED = ("running", "degraded")
+"""The states of systemd after a complete boot."""
+
+COMMAND_FAILED = define(
+    "copy-command-failed",
+    "the application in the restored copy of {subject} doesn't work",
+    "Restore the guest by hand with its links down, and run the command in it. If the application needs the network "
+    "to start, name another command in `backup.restore.guests`",
+)
+UNITS_FAILED = define(
+    "copy-units-failed",
+    "the restored copy of {subject} doesn't start all that the original does",
+    "Check whether these units need the network, which the copy doesn't have. If they don't, check that the backup "
+    "has all their disks",
+    "warning",
+)
+PORTS_CLOSED = define(
+    "copy-ports-closed",
+    "the restored copy of {subject} doesn't listen on all the original's ports",
+    "Check whether their services need the network, which the copy doesn't have. If they don't, check that they start "
+    "at boot, and that the backup has their data",
+    "warning",
+)
+
+
+def application(copy: RestoredCopy) -> list[Check]:
+    """Return the checks inside the running copy that the inventory asks for. Each waits for the copy's boot."""
+    own = [_command(copy)] if copy.command else []
+    return [*own, _units(copy), _ports(copy)] if copy.compared else own
+
+
+def _command(copy: RestoredCopy) -> Check:
+    program = copy.command[0]  # its arguments may hold a password
+
+    def succeeds(observer: Observer) -> Answer:
+        site = observer.site
+        deadline = site.clock.deadline(copy.patience)
+        ran = guest_system.run_program(site.inside(copy.sid, copy.node), deadline, *copy.command, reads=False)
+        if ran.status == 0:
+            return yes(f"`{program}` succeeds in {copy.sid}")
+        last = (ran.err.strip() or ran.out.strip() or "no output").splitlines()[-1]
+        return no(f"`{program}` ends with {ran.status} in {copy.sid}: {last[:200]}")
+
+    def ask(observer: Observer) -> Answer:
+        if trouble := reaches(observer, copy, settings_of(observer, copy)):
+            return cant_tell(f"`{program}` was not run, because {copy.sid} isn't isolated: {'; '.join(trouble)}")
+        title = f"the application works in the copy of {copy.of.sid}"
+        return _found(COMMAND_FAILED, copy, _soon(observer, title, succeeds, copy.patience))
+
+    return Check.of(COMMAND_FAILED, "Application restored", "The site's command succeeds in the copy", ask)
+
+
+def _units(copy: RestoredCopy) -> Check:
+    def compare(observer: Observer, original: Inside, restored: Inside) -> Answer:
+        deadline = observer.site.clock.deadline
+        if original.is_windows():
+            raise CannotRun(f"{original.sid} runs Windows, whose services aren't compared")
+        if guest_system.system_state(original, deadline(GUEST_TIMEOUT)) in ("offline", "unknown"):
+            raise CannotRun(f"systemd doesn't run in {original.sid}")
+
+        def booted(_: Observer) -> Answer:
+            state = guest_system.system_state(restored, deadline(GUEST_TIMEOUT))
+            saw = f"systemd's state in {copy.sid} is “{state}”"
+            return yes(saw) if state in BOOTED else Answer("no", saw, final=state == "maintenance")
+
+        boot = _soon(observer, f"the copy of {copy.of.sid} has booted", booted, copy.patience)
+        if boot.verdict != "yes":  # units that haven't started yet haven't failed either
+            return boot
+        here, there = (guest_system.failed_units(guest, deadline(GUEST_TIMEOUT)) for guest in (restored, original))
+        if failed := sorted(here - there):
+            return no(f"failed in {copy.sid}: {', '.join(failed)}")
+        return yes(f"{copy.sid} has booted, and no unit has failed that works in {copy.of.sid}")
+
+    title = "No unit fails only in the copy"
+    return Check.of(UNITS_FAILED, "Restored units", title, _comparing(UNITS_FAILED, copy, compare))
+
+
+def _ports(copy: RestoredCopy) -> Check:
+    def compare(observer: Observer, original: Inside, restored: Inside) -> Answer:
+        deadline, windows = observer.site.clock.deadline, original.is_windows()
+        wanted = guest_system.listening_ports(original, deadline(GUEST_TIMEOUT), windows=windows)
+        if not wanted:
+            raise CannotRun(f"{original.sid} listens on no fixed TCP port")
+
+        def listens(_: Observer) -> Answer:
+            closed = wanted - guest_system.listening_ports(restored, deadline(GUEST_TIMEOUT), windows=windows)
+            ports = ", ".join(map(str, sorted(closed or wanted)))
+            return no(f"closed in {copy.sid}: TCP {ports}") if closed else yes(f"both listen on TCP {ports}")
+
+        return _soon(observer, f"the copy of {copy.of.sid} listens", listens, min(PORTS, copy.patience))
+
+    title = "The copy listens on the original's ports"
+    return Check.of(PORTS_CLOSED, "Restored ports", title, _comparing(PORTS_CLOSED, copy, compare))
+
+
+def _comparing(code: Code, copy: RestoredCopy, compare: Callable[[Observer, Inside, Inside], Answer]) -> Ask:
+    """Return the question that compares original and copy. It decides nothing if the guest lacks the means."""
+
+    def ask(observer: Observer) -> Answer:
+        inside = observer.site.inside
+        try:
+            answer = compare(observer, inside(copy.of.sid, copy.original.node), inside(copy.sid, copy.node))
+        except CannotRun as error:
+            return Answer("not_there", f"not checked: {error}")
+        return _found(code, copy, answer)
+
+    return ask
+
+
+def _soon(observer: Observer, name: str, ask: Ask, within: float) -> Answer:
+    """Return yes as soon as that is the answer; otherwise the last answer within so many seconds."""
+    try:
+        return yes(wait_until(Condition(name, ask), within, observer, every=AGAIN).saw)
+    except NotMet as error:
+        return no(error.last_seen)
+    except CantTell as error:
+        return cant_tell(error.last_seen)
+
+
+def _found(code: Code, copy: RestoredCopy, answer: Answer) -> Answer:
+    return wrong(code(copy.of.sid, answer.saw)) if answer.verdict == "no" else answer

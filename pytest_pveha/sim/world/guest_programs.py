@@ -1,0 +1,62 @@
+"""The programs of a guest's operating system, Linux or Windows, and what they print. The canary's is in canaries.py."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Final
+
+from pytest_pveha.sim.world.configs import config_of
+from pytest_pveha.sim.world.model import Guest
+
+if TYPE_CHECKING:
+    from pytest_pveha.sim.world.core import Core
+
+CLIENTS: Final = frozenset({"curl", "pg_isready", "sqlcmd"})
+"""Programs that succeed, whatever their arguments, while the guest's application works."""
+LINUX: Final = CLIENTS | {"/bin/sh", "true", "sha256sum", "systemctl", "grep"}
+WINDOWS: Final = CLIENTS | {"certutil", "netstat"}
+
+
+def is_windows(world: Core, guest: Guest) -> bool:
+    """Return whether the guest runs Windows, as its ``ostype`` says."""
+    return config_of(world, guest).get("ostype", "").startswith("w")
+
+
+def installed(world: Core, guest: Guest) -> frozenset[str]:
+    """Return the programs that the guest can run."""
+    return WINDOWS if is_windows(world, guest) else LINUX
+
+
+def run(world: Core, guest: Guest, words: Sequence[str]) -> tuple[int, str, str]:
+    """Run an installed program in the guest; return its status, output and errors."""
+    ask = world.points.ask
+    match list(words):
+        case ["true"]:
+            return 0, "", ""
+        case ["sha256sum", path]:
+            return 0, f"{_checksum(guest, path)}  {path}\n", ""
+        case ["certutil", "-hashfile", path, "SHA256"]:
+            return 0, f"SHA256 hash of {path}:\r\n{_checksum(guest, path)}\r\nCertUtil: completed.\r\n", ""
+        case ["systemctl", "is-system-running"]:
+            return (1, "degraded\n", "") if ask("failed_units", (), guest) else (0, "running\n", "")
+        case ["systemctl", "list-units", "--state=failed", *_]:
+            units: Sequence[str] = ask("failed_units", (), guest)
+            return 0, "".join(f"{unit} loaded failed failed {unit}\n" for unit in units), ""
+        case ["grep", _, _, "/proc/net/tcp", *_]:
+            rows = (
+                f"{number:4}: 00000000:{port:04X} 00000000:0000 0A 00000000:00000000\n"
+                for number, port in enumerate(ask("listening_ports", (22, 80), guest))
+            )
+            return 0, "  sl  local_address rem_address   st tx_queue rx_queue\n" + "".join(rows), ""
+        case ["netstat", "-an"]:
+            ports = ask("listening_ports", (135, 445), guest)
+            return 0, "".join(f"  TCP    0.0.0.0:{port}    0.0.0.0:0    LISTENING\r\n" for port in ports), ""
+        case [program, *_] if program in CLIENTS:
+            error = ask("application_error", "", guest)
+            return (2, "", f"{error}\n") if error else (0, "", "")
+    return 2, "", f"{words[0]}: these arguments are not simulated\n"
+
+
+def _checksum(guest: Guest, path: str) -> str:
+    return hashlib.sha256(f"{guest.content or guest.sid} {path}".encode()).hexdigest()

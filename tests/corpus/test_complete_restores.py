@@ -1,0 +1,36 @@
+"""What verdict and report say about complete restores, by stored journals."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import jsonschema
+import pytest
+
+from pytest_pveha.judge.schema import verdict_schema
+from pytest_pveha.judge.verdict import judge
+from pytest_pveha.report import html, terminal
+from tests.corpus.journals import journal
+
+
+def verdict_of(name: str) -> dict[str, Any]:
+    verdict = judge(journal(name)).to_json()
+    jsonschema.validate(verdict, verdict_schema())
+    return verdict
+
+
+def test_each_guest_is_listed_with_its_restore_and_the_estimate_is_marked() -> None:
+    verdict = verdict_of("sites/restored-completely-from-files")
+    guests, (tier,) = verdict["restores"]["guests"], verdict["restores"]["tiers"]
+    assert [row["guest"] for row in guests if row["proven"]] == tier["order"] == ["ct:101", "ct:103", "ct:105"]
+    assert [row["guest"] for row in guests if not row["proven"]] == ["ct:102", "ct:104", "ct:106"]
+    assert tier["seconds"] == pytest.approx(sum(row["seconds"] or 0 for row in guests))
+    assert tier["estimate"] == {"guests": 6, "seconds": pytest.approx(2 * tier["seconds"])}  # all are alike
+    for text in (html.render(verdict, [], {}), "\n".join(terminal.summary_lines(verdict))):
+        assert "3 of 6 guests have a proven restore" in text
+        assert "Estimate, not measured: all 6 guests" in text
+
+
+def test_a_restore_whose_application_fails_is_no_proof() -> None:
+    first = verdict_of("defects/restored-database-is-broken")["restores"]["guests"][0]
+    assert first == {"guest": "vm:101", "proven": None, "run": None, "seconds": None, "here": "rejected"}
