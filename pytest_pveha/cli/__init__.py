@@ -42,6 +42,7 @@ from pytest_pveha.cli import (
     stop,
     timestamp,
     verify,
+    watch,
 )
 from pytest_pveha.cli.output import complain
 from pytest_pveha.errors import HealFailed, InventoryError, PvehaError, SiteBusy, SiteDirty, UsageError
@@ -54,7 +55,7 @@ NOBODY_READS = 141
 """The shell's status for a process that SIGPIPE ended."""
 
 _GROUPS = {
-    "every day": (assess, init, check, plan, run),
+    "every day": (assess, init, check, plan, run, watch),
     "learn": (demo, list_all, explain),
     "around a run": (approve, stop, answer, heal, lease),
     "evidence": (verify, report, compare, judge, timestamp),
@@ -96,11 +97,18 @@ def parser() -> argparse.ArgumentParser:
 
 def parsed(argv: Sequence[str] | None) -> argparse.Namespace:
     """Parse the command line. Tests may also follow options, where argparse doesn't expect them."""
-    root = parser()
-    options, rest = root.parse_known_args(argv)
+    root, words = parser(), list(sys.argv[1:] if argv is None else argv)
+    if words[:1] == ["watch"] and "--" in words:  # argparse would take a later `--` out of the user's command
+        options = root.parse_args(words[: words.index("--")])
+        options.command = words[words.index("--") + 1 :]
+        if not options.command:
+            root.error("no command follows --")
+        return options
+    options, rest = root.parse_known_args(words)
     end = rest.index("--") if "--" in rest else len(rest)
     if rest and (not hasattr(options, "tests") or any(word.startswith("-") for word in rest[:end])):
-        root.error(f"unrecognized arguments: {' '.join(rest)}")
+        hint = "; type -- before the command" if words[:1] == ["watch"] else ""
+        root.error(f"unrecognized arguments: {' '.join(rest)}{hint}")
     if rest:
         options.tests = [*options.tests, *rest[:end], *rest[end + 1 :]]
     return options

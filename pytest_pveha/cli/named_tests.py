@@ -10,6 +10,7 @@ from pathlib import Path
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.selection.waivers import expired, without_test
+from pytest_pveha.terms.updates import UPDATE
 
 _PACKAGE = Path(__file__).parents[1]
 
@@ -17,7 +18,7 @@ _PACKAGE = Path(__file__).parents[1]
 def unknown_tests(site: InventoryFile) -> Iterator[str]:
     """Yield a line for each scenario and active waiver that no test of the suites has, and for each expired waiver."""
     known = suite_tests()
-    scenarios = [name.rpartition("::test_")[2] for name in known]
+    scenarios = [UPDATE, *(name.rpartition("::test_")[2] for name in known)]
     for scenario in site.model.objectives.scenarios:
         if scenario not in scenarios:
             yield f"objectives.scenarios.{scenario}: {_advice(scenario, scenarios)}"

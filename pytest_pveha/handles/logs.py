@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import math
 import re
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 from pytest_pveha.clock import SECOND, Deadline, seconds_left
@@ -136,6 +137,12 @@ def searched_journal(
     output = _said(node, quote("timeout", str(patience), *_JOURNALCTL, *span, *words), deadline, none=1)
     # with a pattern and a number of lines journalctl begins with the newest (systemd 252 and 257)
     return sorted((line for line in _read(output) if since <= line.at < until), key=lambda line: line.at)
+
+
+def end_of_boot(node: Node, boot_id: str, writers: Iterable[str], deadline: Deadline) -> list[JournalLine]:
+    """Return these programs' last lines of that boot, oldest first. ProtocolError if the journal lacks the boot."""
+    chosen = (word for writer in writers for word in ("-t", writer))
+    return _read(_ask(node, deadline, "-b", boot_id.replace("-", ""), "-n", "2000", *chosen))
 
 
 def kinds_of_lines(output: str) -> list[str]:

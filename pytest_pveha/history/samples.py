@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import statistics
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from pytest_pveha.errors import Inconclusive
@@ -16,13 +16,16 @@ from pytest_pveha.judge.incident import begin_of
 from pytest_pveha.judge.measures.durations import recovery
 from pytest_pveha.judge.phases import first_start, phases
 from pytest_pveha.judge.records import SECOND, Facts, TestFacts, dicts, real, text
+from pytest_pveha.judge.updates import reboots
 from pytest_pveha.record.journal import Line, of_kind
 from pytest_pveha.record.kinds import Seen, TasksLine
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.tasks import MIGRATIONS
+from pytest_pveha.terms.updates import CLEAN, UPDATE
 
 GUEST_START: Final = "guest start"
 NODE_BOOT: Final = "node boot"
+NODE_REBOOT: Final = "node reboot"
 MIGRATION: Final = "migration"
 RESTORE: Final = "restore"
 CEPH_RECOVERY: Final = "Ceph recovery"
@@ -73,6 +76,7 @@ def samples(facts: Facts, lines: Iterable[Line], tests: Sequence[Mapping[str, An
     taken = list(_measures(facts, tests))
     seen: set[str] = set()
     for test in facts.tests.values():
+        taken += _reboots(test)
         event = test.event or test.id
         if event in seen or not test.faults:
             continue
@@ -85,7 +89,18 @@ def samples(facts: Facts, lines: Iterable[Line], tests: Sequence[Mapping[str, An
             low, high = max(0.0, low), max(0.0, high)
             taken.append(Sample(of, subject, event, _kind(test), (low + high) / 2, low, high))
         taken += _echoes(test, event)
-    return [Sample(*sample.to_json()) for sample in (*taken, *_migrations(lines))]  # rounded, as the store has them
+    taken += _migrations(lines)
+    if any(test.update for test in facts.tests.values()):  # an update happens once, so each guest and node is an event
+        taken = [replace(sample, event=sample.subject, fault=UPDATE) for sample in taken]
+    return [Sample(*sample.to_json()) for sample in taken]  # rounded, as the store has them
+
+
+def _reboots(test: TestFacts) -> Iterator[Sample]:
+    """Yield for how long each node was away that rebooted cleanly during an update."""
+    for reboot in reboots(test):
+        away = reboot.away
+        if reboot.shutdown == CLEAN and away.low and away.value is not None and away.high is not None:
+            yield Sample(NODE_REBOOT, reboot.node, test.id, "", away.value, away.low, away.high)
 
 
 def _kind(test: TestFacts) -> str:

@@ -186,7 +186,7 @@ class Objectives(Block):
     """Objectives for each tier of guests."""
     scenarios: Mapping[Slug, Mapping[Slug, TierOverride]] = Field(default_factory=dict)
     """Other objectives for one test. The name is the test function's without `test_`, such as
-    `power_loss_of_one_node`."""
+    `power_loss_of_one_node`; `update` is for `pveha watch`."""
     restore_rto: PositiveDuration | None = None
     """Longest time from the request for a restore until the restored guest answers. Restore tests need it."""
     alert_within: PositiveDuration | None = None

@@ -12,7 +12,9 @@ from datetime import datetime
 from typing import Any, Final, Protocol
 
 from pytest_pveha.judge.records import Facts, FaultRecord, TestFacts, mapping
+from pytest_pveha.judge.updates import reboots
 from pytest_pveha.record.kinds import EarlierProof, HistoryLine
+from pytest_pveha.terms.updates import CLEAN
 from pytest_pveha.terms.verdicts import WORST_FIRST
 
 ROLES: Final = ("crm-master", "other")
@@ -125,7 +127,15 @@ def proofs(tests: Sequence[CoveringTest], facts: Facts) -> list[Proof]:
 
 
 def _tried(tests: Sequence[CoveringTest], facts: Facts) -> list[tuple[Cell, CoveringTest]]:
-    return [
+    """Return the cells of the injected faults, and of the clean reboots that were seen during an update."""
+    rebooted = [
+        (Cell("clean-reboot", reboot.role, reboot.node), test)
+        for test in tests
+        if test.id in facts.tests
+        for reboot in reboots(facts.tests[test.id])
+        if reboot.shutdown == CLEAN
+    ]
+    return rebooted + [
         (cell, test)
         for test in tests
         if test.id in facts.tests

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from pytest_pveha.judge import endings, fault_findings, recorded, rules
+from pytest_pveha.judge import endings, fault_findings, recorded, rules, updates
 from pytest_pveha.judge.claims import ClaimVerdict, evaluate
 from pytest_pveha.judge.forecasts import ForecastCheck, checked
 from pytest_pveha.judge.measures.harm import violations
@@ -129,9 +129,12 @@ def _as_counted(audit: AuditLine, findings: Sequence[Finding]) -> AuditLine:
 
 
 def _evaluated(test: TestFacts, claim: ClaimLine) -> ClaimVerdict:
-    """Judge the claim. A default is no objective of the site, so a claim against one can only warn."""
+    """Judge the claim. A default is no objective of the site, so a claim against one can only warn.
+
+    An update's downtime is what it is watched for, so one without a known end counts.
+    """
     result = evaluate(test, claim)
-    if not claim.default:
+    if not claim.default or (test.update and (result.measured is None or result.measured.high is None)):
         return result
     return replace(result, findings=tuple(finding.at("warning") for finding in result.findings))
 
@@ -160,6 +163,7 @@ def _findings(
     findings = [
         *_of(causes),
         *endings.findings(test),
+        *updates.findings(test),
         *(finding for fault in test.faults for finding in fault_findings.of_heal(fault)),
         *(finding for fault in test.faults for finding in fault_findings.of_effect(test, fault)),
         # an expectation about a topic counts only for tests that claim it

@@ -192,6 +192,9 @@ class TestFacts:
     """The tasks that the cluster ran; None if nobody asked."""
     failed_tasks: list[str] = field(default_factory=list)
     """Those that failed, each with its error."""
+    failed_migrations: list[TaskRecord] = field(default_factory=list)
+    update: kinds.UpdateLine | None = None
+    """The last news of the update that the test watches instead of injecting a fault."""
     repairs: list[str] = field(default_factory=list)
     """What the run put right after the test, since the cluster didn't."""
     closes: list[TestClose] = field(default_factory=list)
@@ -486,6 +489,7 @@ def _take_observation(test: TestFacts, data: LineData) -> bool:
             test.backups.append(data)
         case kinds.TasksLine():
             test.tasks, test.failed_tasks = list(data.tasks), list(data.failed)
+            test.failed_migrations = list(data.failed_migrations)
         case _:
             return False
     return True
@@ -499,6 +503,8 @@ def _take_step(test: TestFacts, data: LineData, mono: int) -> None:
             test.title, test.roles, test.is_event = data.title or test.title, data.roles, data.event
         case kinds.EventLine():
             test.event = data.event
+        case kinds.UpdateLine():
+            test.update = data
         case kinds.Played():
             test.played_at = mono
         case SceneLine() if test.scene == SceneLine():

@@ -10,6 +10,7 @@ from pytest_pveha.judge.measured import Comparison
 from pytest_pveha.judge.phases import NAMES
 from pytest_pveha.judge.verdict import SCHEMA
 from pytest_pveha.terms.finding import LEVELS
+from pytest_pveha.terms.updates import CLEAN, RESET, UNKNOWN
 from pytest_pveha.terms.verdicts import UNCOUNTED, WORST_FIRST
 
 _TEXT: dict[str, Any] = {"type": "string"}
@@ -21,7 +22,7 @@ _MOMENT: dict[str, Any] = {"type": ["string", "null"], "format": "date-time"}
 
 def verdict_schema() -> dict[str, Any]:
     """Return the JSON Schema (2020-12) of verdict.json, schema 1. Later versions may add keys, and remove none."""
-    words = ("partial", "covering", "simulated", "without Proxmox")
+    words = ("partial", "covering", "watched", "simulated", "without Proxmox")
     beside = [f"accepted ({', '.join(some)})" for count in (1, 2, 3, 4) for some in combinations(words, count)]
     accepted = ["accepted", *beside]
     return {
@@ -65,6 +66,7 @@ def verdict_schema() -> dict[str, Any]:
                 "time": _time(),
                 "alerts": _alerts(),
                 "campaign": _campaign(),
+                "update": _update(),
                 "approval": {
                     **_object({"approved_by": _TEXT, "key": _TEXT, "plan_digest": _TEXT}),
                     "type": ["object", "null"],
@@ -72,6 +74,7 @@ def verdict_schema() -> dict[str, Any]:
             },
             closed=False,
             optional=(
+                "update",
                 "alerts",
                 "levels",
                 "restores",
@@ -151,6 +154,18 @@ def _campaign() -> dict[str, Any]:
     steps = {"type": "array", "items": _object({"step": {"type": "integer"}, "id": _TEXT})}
     campaign = _object({"seed": {"type": "integer"}, "scenarios": {"type": "integer"}, "steps": steps})
     return {**campaign, "type": ["object", "null"]}
+
+
+def _update() -> dict[str, Any]:
+    whole = {"type": ["integer", "null"]}
+    reboot = {"at": _MOMENT, "node": _TEXT, "role": _TEXT, "low": _NUMBER, "high": _NUMBER}
+    move = {"at": _MOMENT, **dict.fromkeys(("guest", "from", "to"), _TEXT), "seconds": whole}
+    rows = {
+        "reboots": _object({**reboot, "shutdown": {"enum": [CLEAN, RESET, UNKNOWN]}}),
+        "moves": _object({**move, "how": {"enum": ["migration", "failed migration", "no task"]}}),
+    }
+    lists = {name: {"type": "array", "items": row} for name, row in rows.items()}
+    return _object({"program": _TEXT, "exit_code": whole, **lists})
 
 
 def _time() -> dict[str, Any]:

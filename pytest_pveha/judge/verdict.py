@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
-from pytest_pveha.judge import fault_findings, old_lines, recorded
+from pytest_pveha.judge import fault_findings, old_lines, recorded, updates
 from pytest_pveha.judge.alerts import QUESTION, Alerted, alerted
 from pytest_pveha.judge.coverage import Coverage, coverage
 from pytest_pveha.judge.one_test import ABSENT, TestVerdict, judged
@@ -26,6 +26,7 @@ from pytest_pveha.record.rules import UNNUMBERED
 from pytest_pveha.terms import verdicts
 from pytest_pveha.terms.finding import Code, Finding, define, in_words
 from pytest_pveha.terms.levels import Levels
+from pytest_pveha.terms.updates import WATCH
 from pytest_pveha.terms.verdicts import ALERTS, END, GATE, RUN, UNCOUNTED
 
 SCHEMA: Final = 1
@@ -100,6 +101,8 @@ class Verdict:
     coverage: Coverage = field(default_factory=Coverage)
     """The coverage map after this run."""
     levels: Levels = field(default_factory=Levels)
+    update: dict[str, Any] | None = None
+    """The command, the reboots and the moves, if the run watched an update."""
     restores: dict[str, Any] | None = None
     """Each guest's last proven restore, and the whole tiers; None unless the inventory asks for them."""
     alerts: Alerted | None = None
@@ -137,6 +140,7 @@ class Verdict:
             "time": None if self.spent is None else self.spent.to_json(),
             "campaign": self.campaign,
             "approval": None if self.approval is None else self.approval.to_json(),
+            **({"update": self.update} if self.update else {}),
             **({} if self.alerts is None else {"alerts": self.alerts.to_json()}),
         }
 
@@ -203,10 +207,11 @@ def judge(lines: Sequence[Line]) -> Verdict:
         spent=spent(facts),
         approval=_approval(opened.approval),
         campaign=_campaign(opened.campaign),
-        requirements=(*answers(tests, facts), *_alerts_answered(alerts)),
+        requirements=() if opened.scope == WATCH else (*answers(tests, facts), *_alerts_answered(alerts)),
+        update=updates.as_json(facts),
         alerts=alerts,
         coverage=coverage(tests, facts),
-        restores=restores(tests, facts),
+        restores=None if opened.scope == WATCH else restores(tests, facts),
         levels=levels,
     )
 
@@ -258,6 +263,7 @@ def _spelled(worst: str, *, partial: bool, opened: RunOpen) -> str:
     words = (
         ["partial"] * partial
         + ["covering"] * (opened.scope == "covering" and not partial)
+        + ["watched"] * (opened.scope == WATCH)
         + ["simulated"] * opened.simulated
     )
     words += ["without Proxmox"] * (not opened.proxmox)

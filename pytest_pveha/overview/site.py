@@ -21,6 +21,7 @@ from pytest_pveha.report import badges, coverage
 from pytest_pveha.report.compared import since
 from pytest_pveha.report.files import environment_of
 from pytest_pveha.report.summary import key_figures
+from pytest_pveha.terms.updates import WATCH
 
 MOST_RUNS: Final = 6
 """How many destructive runs the trend has."""
@@ -127,7 +128,7 @@ def standing(reports: Path, declared: DeclaredSite) -> SiteStatus:
     for folder in reversed(runs):
         if len(tested) >= MOST_RUNS and folder.began < first_proof:
             break
-        if folder.results:
+        if folder.results and folder.verdict.get("scope") != WATCH:
             tested.append(folder)
         for fault, result in folder.results.items():
             results.setdefault(fault, (result, folder.past.run))

@@ -42,13 +42,17 @@ FRESH = 60 * SECOND
 class RepeatedChecks:
     """The checks that a fault can affect, and that passed before the first one."""
 
-    def __init__(self, observer: Observer, levels: Levels, gate: Iterable[CheckResult] = ()) -> None:
+    def __init__(
+        self, observer: Observer, levels: Levels, gate: Iterable[CheckResult] = (), since: str = "the first fault"
+    ) -> None:
         """Ask the checks. What they warn of or refuse tests for now isn't held against a test later.
 
         Args:
             gate: answers from a moment ago. These checks aren't asked again.
+            since: what happens next, for the findings.
         """
         self._observer = observer
+        self._since = since
         self._levels = levels
         self._checks: list[Check] = []
         self._known: set[tuple[str, str, str]] = set()
@@ -90,7 +94,7 @@ class RepeatedChecks:
                 self._failed[check] = found
             elif check.ask_nodes is None:  # a check of nodes may have failed on another node
                 self._failed.pop(check, None)
-        return _together(news)
+        return _together(news, self._since)
 
     def at_the_end(self, *, patient: bool) -> tuple[Answer, Answer]:
         """Say whether all checks pass on all nodes, warnings aside; and what they find that no test has reported.
@@ -112,7 +116,7 @@ class RepeatedChecks:
         answers = self._ask(questions, hopeless=self._failed if patient else self._checks)
         failures = {check: [one for one in found if one.counts] for check, found in answers.items()}
         news = {check: self._unreported(check, found) for check, found in answers.items()}
-        return _together(failures), _together(news)
+        return _together(failures, self._since), _together(news, self._since)
 
     def _unreported(self, check: Check, found: list[Finding]) -> list[Finding]:
         reported = {(one.code, one.subject, one.counts) for one in self._failed.get(check, ())}
@@ -163,12 +167,12 @@ def _found(check: Check, answer: Answer) -> list[Finding]:
     return [] if answer.verdict == "not_there" else list(answer.found(check.code, check.title))
 
 
-def _together(answers: Mapping[Check, list[Finding]]) -> Answer:
+def _together(answers: Mapping[Check, list[Finding]], since: str) -> Answer:
     titled = {}
     for check, found in answers.items():
         if any(one.verdict == "rejected" for one in found):
             titled[f"no longer true: {check.title}"] = no(in_words(found))
         elif found:
             titled[check.title] = cant_tell(in_words(found))
-    findings = tuple(one.noting("new since the first fault") for found in answers.values() for one in found)
+    findings = tuple(one.noting(f"new since {since}") for found in answers.values() for one in found)
     return replace(together(titled, f"{len(answers)} readiness checks pass again"), findings=findings)

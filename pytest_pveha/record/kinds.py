@@ -337,6 +337,18 @@ class Played(LineData):
 
 
 @model
+class UpdateLine(LineData):
+    """The site's own update begins or has ended. The run only watches it."""
+
+    KIND = "update"
+
+    program: str = ""
+    """The name of the user's command; empty if there is none."""
+    ended: bool = False
+    exit_code: int | None = None
+
+
+@model
 class ExpectLine(LineData):
     """An expected condition and its outcome. It came true between ``low`` and ``high``."""
 
@@ -932,6 +944,8 @@ class TasksLine(LineData):
     """Type, id and seconds of each that has ended."""
     failed: Later[Sequence[str]] = ()
     """The first three with different errors, in words."""
+    failed_migrations: Omitted[Sequence[TaskRecord]] = ()
+    """Those of ``tasks`` that are failed migrations; only during an update."""
 
 
 @model

@@ -15,6 +15,7 @@ from pytest_pveha.report.scenarios import function
 from pytest_pveha.report.warnings import warnings
 from pytest_pveha.terms.finding import some
 from pytest_pveha.terms.left_out import WAIVED
+from pytest_pveha.terms.updates import WATCH
 from pytest_pveha.terms.verdicts import GATE, RUN
 
 _SEVERITY: Final = {"dirty": "high", "rejected": "high", "inconclusive": "medium", "invalid": "medium"}
@@ -73,7 +74,7 @@ def findings(verdict: Mapping[str, Any], environment: Mapping[str, Any]) -> list
 def _site(verdict: Mapping[str, Any], owner: str, due: str) -> Iterator[Problem]:
     """Yield the findings about the site and the run as a whole."""
     left = verdict.get("left") or {"compared": False, "differences": []}
-    if left["differences"] or words.word(verdict["verdict"]) == "dirty":
+    if (left["differences"] and verdict["scope"] != WATCH) or words.word(verdict["verdict"]) == "dirty":
         saw = "; ".join(left["differences"]) or "The run could not put everything back."
         title = "The site was not left as it was found"
         yield Problem("high", badge("dirty"), title, saw, _IMPACT["dirty"], f"{HEAL}.", owner, due)

@@ -32,6 +32,7 @@ from pytest_pveha.report.single_test import details, has_details
 from pytest_pveha.report.summary import summarise
 from pytest_pveha.report.warnings import warnings
 from pytest_pveha.terms import durations
+from pytest_pveha.terms.updates import WATCH
 from pytest_pveha.terms.verdicts import GATE, RUN, UNCOUNTED
 
 STYLE: Final = "report.css"
@@ -134,7 +135,9 @@ class _Page:
             "untested": self._untested(tests, ran),
             "repaired": self._repaired(tests),
             "requirements": self._requirements(anchors),
-            "controls": controls.supported(verdict, self._environment.get("controls"), badge),
+            "controls": []
+            if verdict["scope"] == WATCH
+            else controls.supported(verdict, self._environment.get("controls"), badge),
             "coverage": self._coverage(),
             "restores": restores.table(verdict, self._names),
             "facts": self._facts(),

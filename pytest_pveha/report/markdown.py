@@ -52,6 +52,9 @@ def _lines(summary: Summary) -> Iterator[str]:
             for figure in summary.headlines
         ],
     )
+    yield from _table(
+        "Reboots and migrations", ("began (UTC)", "what happened"), [(step.at, step.text) for step in summary.steps]
+    )
     lists = {
         "What failed or is not proven, and what to do": summary.failed,
         "Warnings": [Open(f"{one.in_short} ({one.code})", one.remedy) for one in summary.warnings],

@@ -11,11 +11,12 @@ from typing import Any, Final
 from pytest_pveha.judge import endings
 from pytest_pveha.judge.rules import RULES
 from pytest_pveha.judge.verdict import NOT_RUN
-from pytest_pveha.report import alerts, means, words
+from pytest_pveha.report import alerts, means, update, words
 from pytest_pveha.report.compared import Since, day, since
 from pytest_pveha.report.warnings import Warned, warnings
 from pytest_pveha.terms import durations, left_out
 from pytest_pveha.terms.figures import figure, objective
+from pytest_pveha.terms.updates import UPDATE, WATCH
 from pytest_pveha.terms.verdicts import ALERTS, GATE, RUN, UNCOUNTED, WORST_FIRST
 
 NOT_COVERED: Final = "not covered"
@@ -129,6 +130,10 @@ class Summary:
     """What the run repaired, since the cluster didn't."""
     since: Since | None = None
     """The comparison with an earlier run."""
+    watched: bool = False
+    """Whether the run only watched an update."""
+    steps: tuple[update.Step, ...] = ()
+    """That update's reboots and moves."""
     alerts: str = ""
     """Which faults raised an alert, and when; empty if the run didn't check that."""
 
@@ -170,6 +175,8 @@ def summarise(verdict: Mapping[str, Any], environment: Mapping[str, Any], most: 
         ),
         repaired=tuple(dict.fromkeys(repair for test in tests for repair in test.get("repaired") or ())),
         since=since(environment.get("comparison")),
+        watched=verdict["scope"] == WATCH,
+        steps=update.steps(verdict, names),
         alerts=alerts.told(verdict),
     )
 
@@ -198,6 +205,8 @@ def _besides(verdict: Mapping[str, Any], warned: int) -> str:
 
 def _afterwards(verdict: Mapping[str, Any]) -> str:
     left = verdict.get("left") or {"compared": False, "differences": []}
+    if verdict["scope"] == WATCH and left["differences"]:
+        return "changed by the update"
     if left["differences"] or words.word(verdict["verdict"]) == "dirty":
         return "not as it was found"
     return "as it was found" if left["compared"] else "not checked"
@@ -210,6 +219,8 @@ def _sentence(verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]], na
     """Return the sentence that explains the verdict."""
     word = words.word(verdict["verdict"])
     ran = [test for test in tests if test["id"] not in (GATE, ALERTS) and not _is_unfinished(test)]
+    if word == "accepted" and verdict.get("update"):
+        return update.accepted(verdict["update"])
     if word == "accepted":
         missing = sum(map(_is_not_selected, verdict["not_proven"]))
         more = f"; {_tests(missing)} {'was' if missing == 1 else 'were'} left out" if missing else ""
@@ -235,6 +246,7 @@ def _sentence(verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]], na
         )
         return f"{alerting}{_why(causes)}"
     which = "the test" if concerned == len(ran) == 1 else f"{concerned} of {_tests(len(ran))}"
+    which = "the update" if verdict["scope"] == WATCH else which
     said = {
         "rejected": f"{words.capital(which)} failed",
         "inconclusive": f"Nothing failed, but {which} can't be judged",
@@ -406,14 +418,20 @@ def _headlines(
 ) -> Iterator[KeyFigure]:
     others = [test for test in tests if _OTHER_NODE.match(words.role(test["id"]))]
     master = [test for test in tests if words.role(test["id"]).startswith("crm-master")]
-    yield _slowest("Recovery after losing a node", "recovery_time", others, names)
-    yield _slowest("Recovery after losing the CRM master", "recovery_time", master, names)
+    watched = verdict.get("scope") == WATCH
+    if watched:
+        yield _slowest("Downtime of a guest", "downtime", tests, names)
+        yield _slowest("Longest write stall", "write_stall", tests, names)
+    else:
+        yield _slowest("Recovery after losing a node", "recovery_time", others, names)
+        yield _slowest("Recovery after losing the CRM master", "recovery_time", master, names)
     # a warning's long downtime, as after a reset of the whole site, must not hide one that fails
     judged = [{**test, "claims": [one for one in test["claims"] if one["verdict"] != "warning"]} for test in tests]
     if any(claim["measure"] == "service_downtime" for test in judged for claim in test["claims"]):
         yield _slowest("Downtime of a service", "service_downtime", judged, names)
     yield _lost_or_twice(tests, names)
-    yield _slowest("Restore from backup", "restore_time", tests, names)
+    if not watched:
+        yield _slowest("Restore from backup", "restore_time", tests, names)
     coverage = verdict.get("coverage") or {"proven": 0, "of": 0}
     if coverage["of"]:
         never = coverage["of"] - coverage["proven"]
@@ -516,7 +534,8 @@ def _lost_or_twice(tests: Sequence[Mapping[str, Any]], names: Mapping[str, str])
     if unknown or any(_ended_early(test) for test in tests):
         return KeyFigure(name, "inconclusive", "none seen", about="not every test could tell")
     watched = len({claim["subject"] for claim in recovered})
-    return KeyFigure(name, "accepted", "none", about=f"{watched} watched during a fault")
+    during = "the update" if any(test["id"] == UPDATE for test in tests) else "a fault"
+    return KeyFigure(name, "accepted", "none", about=f"{watched} watched during {during}")
 
 
 def _ended_early(test: Mapping[str, Any]) -> bool:

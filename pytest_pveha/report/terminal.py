@@ -8,7 +8,7 @@ from typing import Any
 from pytest_pveha.record.journal import Line
 from pytest_pveha.record.open_runs import open_faults
 from pytest_pveha.report import coverage, means, restores, words
-from pytest_pveha.report.summary import Open, summarise
+from pytest_pveha.report.summary import Open, Summary, summarise
 from pytest_pveha.terms import durations, figures
 from pytest_pveha.terms.verdicts import GATE, RUN, UNCOUNTED
 
@@ -17,6 +17,7 @@ _SHOWN = 5
 _OPEN = 8
 _WARNINGS = 8
 _REPAIRED = 3
+_STEPS = 20
 
 
 def summary_lines(verdict: Mapping[str, Any], environment: Mapping[str, Any] | None = None) -> list[str]:
@@ -28,6 +29,8 @@ def summary_lines(verdict: Mapping[str, Any], environment: Mapping[str, Any] | N
     short = summarise(verdict, environment or {}, most=_OPEN)
     about = [f"run {short.run}", short.date, short.took, short.ticket and f"change ticket {short.ticket}"]
     lines = [f"{short.site}{_simulated(verdict)}: {', '.join(part for part in about if part)}"]
+    if short.watched:
+        lines += _update(short)
     if short.failed:
         lines += ["failed or not proven, and what to do:", *(f"  {item}" for item in short.failed)]
     room = _WARNINGS + _OPEN - len(short.failed) - len(short.gaps)
@@ -53,6 +56,16 @@ def summary_lines(verdict: Mapping[str, Any], environment: Mapping[str, Any] | N
     if short.simulated and "SIMULATED" not in shouted:
         shouted += " (SIMULATED)"
     return _one_line_each([*lines, f"verdict: {shouted}. {short.sentence}"])
+
+
+def _update(short: Summary) -> Iterator[str]:
+    """Yield the reboots and moves of a watched update, and its figures."""
+    yield from (f"  {step.at}  {step.text}" for step in short.steps[:_STEPS])
+    if more := short.steps[_STEPS:]:
+        yield f"  and {len(more)} more in the report"
+    for figure in short.headlines:
+        if figure.measure:
+            yield f"{figure.name}: {figure.figure} ({figure.about}), objective {figure.objective}"
 
 
 def detail_lines(verdict: Mapping[str, Any]) -> list[str]:

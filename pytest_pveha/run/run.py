@@ -13,6 +13,7 @@ from typing import Any
 
 from pytest_pveha import __version__
 from pytest_pveha.clock import READ, Clock, LiveClock
+from pytest_pveha.comparison.changes import updates
 from pytest_pveha.errors import (
     CantTell,
     NotMet,
@@ -27,6 +28,7 @@ from pytest_pveha.errors import (
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.site import Site
+from pytest_pveha.history.software import software_of
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.verdict import Verdict
 from pytest_pveha.observe.alerts import AlertListener
@@ -50,6 +52,7 @@ from pytest_pveha.readiness.again import NOT_AS_READY
 from pytest_pveha.readiness.check import CheckResult
 from pytest_pveha.readiness.checks import run_checks
 from pytest_pveha.record.healer import take as take_lease
+from pytest_pveha.record.journal import of_kind
 from pytest_pveha.record.kinds import (
     Draw,
     EarlierRuns,
@@ -88,6 +91,7 @@ from pytest_pveha.scenario.scenario import Scenario
 from pytest_pveha.sim_client.process import Embedded, start_or_attach
 from pytest_pveha.terms.finding import Finding, carrying, in_words
 from pytest_pveha.terms.placement import Placement
+from pytest_pveha.terms.updates import WATCH
 
 ARRIVES = 600.0
 """Seconds to wait before the first destructive test for HA services that are moving or starting."""
@@ -196,10 +200,7 @@ class Run:
         self._permission = Permission(self.declared, self.found)
         self.guard = Guard(self.declared, self.observer, self._permission, plan.history)
         with self._shared.open():
-            versions = self.site.nodes.answering(
-                lambda node: self.site.cluster.versions(self.clock.deadline(READ), node.name)
-            )
-        self.versions = {name: versions.get(name, "unknown") for name in self.site.nodes.names}
+            self.versions = self._read_versions()
         journal.open(
             RunOpen(
                 run=self.id,
@@ -228,6 +229,11 @@ class Run:
         earlier, restores = EarlierRuns.from_json(plan.history.to_json()), proven_restores(self.declared, plan.history)
         HistoryLine(earlier, Provable.each(plan.wanted), restores).write_to(journal.write)
         SnapshotLine("found", self.found.to_json()).write_to(journal.write)
+
+    def _read_versions(self) -> dict[str, str]:
+        site = self.site
+        versions = site.nodes.answering(lambda node: site.cluster.versions(self.clock.deadline(READ), node.name))
+        return {name: versions.get(name, "unknown") for name in site.nodes.names}
 
     def _wait_for_new_resources(self) -> None:
         """Wait until HA manages all new resources. Otherwise they would count as changes during the run."""
@@ -446,7 +452,7 @@ class Run:
         return (
             self.unrecorded
             or self._simulator_fails()
-            or self._stop_requests.reason()
+            or (self._stop_requests.typed_here() if self.asked.scope == WATCH else self._stop_requests.reason())
             or (hold.lost() if hold is not None else None)
         )
 
@@ -473,6 +479,9 @@ class Run:
             ready, news = self._as_before.checks.at_the_end(patient=in_order) if self._as_before else (yes(""), yes(""))
             left = take_with_retries(self.observer, settings_too=True)
             compared = at_the_end.compare(self.observer, self.found, left)
+            if self.asked.scope == WATCH:  # all of it is the update's work
+                changes = [*self._updated(), *compared.differences, *compared.by_others]
+                compared = replace(compared, differences=changes, by_others=[])
             SnapshotLine(
                 "left",
                 left.to_json(),
@@ -497,6 +506,18 @@ class Run:
             return journal.judged()
         finally:  # also if nothing more can be written
             self._leave(stop_site=not self._runs.list())
+
+    def _updated(self) -> list[str]:
+        """Return which software differs since the run began, on the nodes that told theirs both times."""
+        _, opened = next(of_kind(self.journal.lines, RunOpen))
+        versions, installed = self._read_versions(), software.read(self.observer)
+        told = installed.keys() & (opened.software or {}).keys()
+        known = {name for name, version in versions.items() if "unknown" not in (version, opened.pve.get(name))}
+        before, after = (
+            software_of({"pve": {name: pve[name] for name in known}, "software": {name: parts[name] for name in told}})
+            for pve, parts in ((opened.pve, opened.software or {}), (versions, installed))
+        )
+        return updates(before, after)
 
     def _leave(self, *, stop_site: bool) -> None:
         self._stop_listening()

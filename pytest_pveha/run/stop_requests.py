@@ -40,10 +40,12 @@ class StopRequests:
 
     def reason(self) -> str | None:
         """Return why the run is to end now; None while it may go on."""
+        return self.typed_here() or self._window_ends() or self._asked_on_a_node()
+
+    def typed_here(self) -> str | None:
+        """Return the same for a run that needs no consent, and of which the nodes know nothing."""
         here = self._lease.stop_asked()
-        if here is not None:
-            return _typed(here)
-        return self._window_ends() or self._asked_on_a_node()
+        return None if here is None else _typed(here)
 
     def _window_ends(self) -> str | None:
         consent, left = self._inventory.model.consent, time_for_tests(self._inventory)

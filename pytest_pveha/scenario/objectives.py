@@ -22,7 +22,7 @@ class Objective:
 
 
 class Default(float):
-    """An allowed slowdown that the inventory doesn't set. The site never promised it, so missing it is a warning."""
+    """A limit that the inventory doesn't set. The site never promised it, so missing it is a warning."""
 
     __slots__ = ()
 
@@ -51,6 +51,11 @@ class Objectives:
         block = inventory.model.objectives
         tiers = {name: block.tier(name, scenario) for name in block.tiers}
         self.rto = Objective("rto", {name: tier.rto for name, tier in tiers.items()})
+        promised = {name for name, tier in block.scenarios.get(scenario, {}).items() if tier.rto is not None}
+        self.planned = Objective(
+            "rto", {name: rto if name in promised else Default(rto) for name, rto in self.rto.by_tier.items()}
+        )
+        """For planned work. A tier's RTO is a promise only about failures, unless this scenario has its own."""
         self.live = Live("live", self.rto.by_tier)
         self.rpo = Objective("rpo", {name: tier.rpo for name, tier in tiers.items()})
         self.write_stall = Objective("write_stall", {name: tier.write_stall for name, tier in tiers.items()})

@@ -236,6 +236,12 @@ class Watch:
                     f"{error.last_seen}; check that it starts with its node (`onboot`)"
                 ) from error
 
+    def for_an_update(self) -> None:
+        """Watch what the rules need, for a long time in which any guest may be affected at any moment."""
+        self._tasks.in_update = True
+        self.ledger.steadily()
+        self.for_every_rule()
+
     def _probe_slowly(self, *guests: Guest) -> None:
         """Connect to these guests at their present addresses, at least once a second."""
         probes = [probe for guest in guests if guest.probes for probe in _guest_probes(guest)]

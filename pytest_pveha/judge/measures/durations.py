@@ -201,6 +201,7 @@ def judge_downtime(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
     Beside a ping, an agent adds only its outages of five seconds or more.
     While a fault holds up the guest's disks, its application may wait for them, so its port times it if it has one.
     Later outages don't count: the run moves guests back after the heal, and a container is away meanwhile.
+    During an update every outage counts, because all of it is people's work.
 
     Raises:
         Inconclusive: not watched, or a gap of two periods at an end of an outage; or the guest was away, and has also
@@ -228,13 +229,15 @@ def judge_downtime(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
             raise Inconclusive(f"probe {name} was not asked before the fault")
         away = [outage for outage in outages(runs, limit) if begin is None or outage.end_low >= begin]
         away = [outage for outage in away if until is None or outage.start_low is None or outage.start_low < until]
-        away = [outage for outage in away if not _by_people(test, subject, outage)]
+        if test.update and answers[0].answer == "bad":
+            raise Inconclusive(f"probe {name} did not respond before the update already ({answers[0].saw})")
+        away = [outage for outage in away if test.update or not _by_people(test, subject, outage)]
         agent = asked_by(test, name) == "agent"
         if not agent:
             away = [outage for outage in away if not readdressed(test, subject, (outage.start_high, outage.end_low))]
         elif len(probes) > 1 and not (away := [outage for outage in away if outage.low >= NOTICED]):
             continue
-        if away and test.told(f"reboots/{subject}"):
+        if away and test.told(f"reboots/{subject}") and not test.update:
             raise Inconclusive("the guest rebooted from inside meanwhile, so nobody knows which outage was its own")
         if any(outage.end_high is None for outage in away):
             return at_least(sum(outage.low for outage in away))

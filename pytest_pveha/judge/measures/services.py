@@ -16,7 +16,7 @@ from pytest_pveha.judge import scene
 from pytest_pveha.judge.intervals import Span, touches
 from pytest_pveha.judge.measured import Measured, at_least, between, seconds_down, seconds_up
 from pytest_pveha.judge.outages import covered_time, hidden, outages
-from pytest_pveha.judge.records import TestFacts, known
+from pytest_pveha.judge.records import SECOND, TestFacts, known
 from pytest_pveha.judge.registry import Definition, Measure
 from pytest_pveha.record.kinds import NEVER, Samples
 
@@ -25,13 +25,17 @@ OVERWHELMED: Final = "overwhelmed"
 at other times. Without it, all times count."""
 
 
+APART: Final = 60 * SECOND
+"""During an update, an outage that begins this long (ns) after the last one has ended counts by itself."""
+
+
 def judge_service_downtime(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return the seconds in which any probe of the service had no good answer, in the worst of the test's ``periods``.
 
     Raises:
         Inconclusive: it wasn't watched, or didn't respond before the first period.
     """
-    every = periods(test)
+    every = _between_outages(test, subject) if test.update else periods(test)
     probes = test.probes(subject)
     if not probes:
         raise Inconclusive(f"{subject} was not watched")
@@ -65,6 +69,17 @@ def periods(test: TestFacts) -> list[Span]:
     injected = [(fault.before, fault.heal_at or 0) for fault in test.faults if fault.before is not None]
     acts = {moment for before, heal in injected for moment in (before, max(before, heal))}
     return list(pairwise([*(sorted(acts) or [0]), NEVER]))
+
+
+def _between_outages(test: TestFacts, subject: str) -> list[Span]:
+    """Return a period for each outage of an update: one takeover at each node's reboot isn't one long outage."""
+    found = [outage for name, runs in test.probes(subject).items() for outage in outages(runs, test.limit(name))]
+    begins, ended = [0], None
+    for outage in sorted(found, key=lambda outage: outage.start_high):
+        if ended is not None and outage.start_high - ended >= APART:
+            begins.append(outage.start_high)
+        ended = max(ended or 0, outage.end_high or NEVER)
+    return list(pairwise([*begins, NEVER]))
 
 
 def overwhelmed(test: TestFacts, subject: str, moment: int) -> bool:

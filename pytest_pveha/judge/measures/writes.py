@@ -556,6 +556,8 @@ def _silent_later(test: TestFacts, subject: str) -> str:
 
 def _begin(test: TestFacts) -> int:
     fault = test.fault()
+    if test.update is not None and test.opened_at is not None:
+        return test.opened_at
     if fault is None or fault.before is None:
         raise Inconclusive("the test broke nothing, so there is no before and after")
     return fault.before

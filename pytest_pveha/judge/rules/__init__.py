@@ -34,7 +34,12 @@ WATCHERS: Final = tuple(dict.fromkeys(name for rule in RULES.values() for name i
 
 
 def judged(test: TestFacts, version: int) -> list[ClaimVerdict]:
-    """Judge the test by every rule of that version; by none if it injected no fault, or only short trials."""
+    """Judge the test by every rule of that version; by none if it injected no fault, or only short trials.
+
+    An update is judged by the rules that need no fault.
+    """
+    if test.update is not None and test.update.ended:
+        return [verdict for rule in RULES.values() if rule.in_updates for verdict in _judged_by(rule.name, test)]
     if begin_of_faults(test) is None:
         return []
     return [verdict for rule in RULES.values() if rule.since <= version for verdict in _judged_by(rule.name, test)]

@@ -15,6 +15,7 @@ from pytest_pveha.judge.rules.rule import Breach, NoSubject, rule
     "Check the disk's cache mode, and that the storage's caches survive a power loss",
     since=3,
     rank=7,
+    in_updates=True,
 )
 def forgotten_writes(test: TestFacts) -> Iterator[Breach]:
     """No canary loses a write that was read back as durable, unless the test judges its writes itself."""

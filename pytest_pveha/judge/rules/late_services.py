@@ -23,7 +23,7 @@ TOO_FEW_LEFT: Final = define(
 )
 
 
-@rule("we can't tell how long the services were down", UNMEASURED, since=5, level="unknown", rank=3)
+@rule("we can't tell how long the services were down", UNMEASURED, since=5, level="unknown", rank=3, in_updates=True)
 def late_services(test: TestFacts) -> Iterator[ClaimVerdict]:
     """Yield each service's downtime against its RTO, unless the test claims another time for it.
 

@@ -45,6 +45,7 @@ class Rule:
     rank: int
     cause: bool
     echo_of: str
+    in_updates: bool
 
 
 REGISTERED: Final[list[Rule]] = []
@@ -60,6 +61,7 @@ def rule(
     rank: int = 100,
     cause: bool = False,
     echo_of: str = "",
+    in_updates: bool = False,
 ) -> Callable[[Check], Check]:
     """Register the function as a rule. Verdicts know the rule by the function's name.
 
@@ -73,13 +75,14 @@ def rule(
         rank: its place among the rules in a verdict.
         cause: whether a breach causes other findings, so that a reason names it first.
         echo_of: a rule whose breach also breaks this one. A reason then names only that one.
+        in_updates: whether it also judges an update that ``pveha watch`` has seen, which has no fault.
     """
 
     def register(check: Check) -> Check:
         if any(other.name == check.__name__ for other in REGISTERED):
             raise ValueError(f"two rules have the name {check.__name__}")
         code = define(check.__name__, headline, remedy, level)
-        REGISTERED.append(Rule(check.__name__, check, code, since, watchers, rank, cause, echo_of))
+        REGISTERED.append(Rule(check.__name__, check, code, since, watchers, rank, cause, echo_of, in_updates))
         return check
 
     return register

@@ -41,6 +41,7 @@ THIRD_NODE: Final = define(
     since=3,
     rank=1,
     cause=True,
+    in_updates=True,
     watchers=("guest_processes",),
 )
 def runs_on_two_nodes(test: TestFacts) -> Iterator[Breach]:
@@ -57,7 +58,7 @@ def runs_on_two_nodes(test: TestFacts) -> Iterator[Breach]:
         stays = {
             node: spans for node, end in seen_until.items() if (spans := _surely_there(test, sid, node, begin, end))
         }
-        managed = guest.ha
+        managed = guest.ha and test.update is None  # an update may take guests out of HA for a while
         moves = history.moves(test, sid) + ([] if managed else history.tasks(test, sid, What.MOVED))
         if test.tasks is not None:
             yield from _unseen_twins(test, sid, stays, moves)

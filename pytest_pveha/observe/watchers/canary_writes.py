@@ -88,6 +88,10 @@ class CanaryWrites:
         known = {*self._observer.site.nodes.names, *self._observer.site.guests.sids}
         self._pace.on = frozenset(known.intersection(on))
 
+    def steadily(self) -> None:
+        """Read all canaries every few seconds: any guest may restart, and its writer must then start again."""
+        self._pace.steady = True
+
     def calmly(self, after: float = 0) -> None:
         """Read all canaries every minute, from so many seconds on."""
         self._pace.until = self._observer.site.clock.now().mono + round(after * SECOND)
@@ -177,6 +181,7 @@ class Pace:
     """They read closely until then (mono ns); None: until further notice."""
     on: frozenset[str] = frozenset()
     """The nodes and guests that are read closely; empty: all."""
+    steady: bool = False
     over: bool = False
     broken: bool = False
     """Whether the test's first fault has begun."""
@@ -218,6 +223,8 @@ class Reader:
     def _every(self, now: int) -> int:
         if self._pace.close(now, self._guest.sid, self._node):
             return CLOSE
+        if self._pace.steady:
+            return BUSY
         began = self._observer.began(REBUILDING)
         if began is None or self._observer.change(REBUILDING) is None or now >= began + CALM * SECOND:
             return CALM

@@ -15,10 +15,13 @@ from pytest_pveha.observe.state.traces import as_task, read_power_offs
 from pytest_pveha.record.kinds import TaskRecord, TasksLine
 from pytest_pveha.terms.changes import SHUTS_DOWN, SLACK
 from pytest_pveha.terms.guest_id import GuestId
-from pytest_pveha.terms.tasks import Task, What, starts_or_moves, task_type
+from pytest_pveha.terms.tasks import MIGRATIONS, Task, What, starts_or_moves, task_type
 
 EVERY = 60
 """Seconds between two readings. A node lists only 25 tasks (pve-common, RESTEnvironment.pm, active_workers)."""
+
+IN_UPDATE = 10
+"""The same during an update, in which a node may migrate 25 guests within a minute."""
 
 SHOWN = 3
 """Maximum number of failed tasks in the journal."""
@@ -35,12 +38,13 @@ class ClusterTasks:
 
     def __init__(self, observer: Observer) -> None:
         self._observer = observer
+        self.in_update = False
         self._since = self._read_at = self._now()
         self._tasks: dict[tuple[str, str, str, int], tuple[RecentTask, Task]] = {}
         """Each task as it was seen last, and with its moments. One that still ran lasts until the next reading."""
 
     def __call__(self, view: View) -> None:
-        if view.whole and self._now() >= self._read_at + EVERY:
+        if view.whole and self._now() >= self._read_at + (IN_UPDATE if self.in_update else EVERY):
             with suppress(SiteError):
                 self._read()
 
@@ -67,7 +71,9 @@ class ClusterTasks:
             took = sorted(
                 (told.type, told.id, told.took) for told, task in seen if told.took is not None and not task.refused
             )
-            TasksLine(rows, took, self._failed()).write_to(self._observer.write)
+            pairs = zip(rows, tasks, strict=False) if self.in_update else ()
+            aborted = [row for row, task in pairs if task.failed and task.type in MIGRATIONS]
+            TasksLine(rows, took, self._failed(), aborted).write_to(self._observer.write)
 
     def _failed(self) -> list[str]:
         """Describe the first failed tasks, one per error. Ignore consoles, which often end with an error."""

@@ -1,0 +1,201 @@
+"""What happened during an update that a run watched: each reboot of a node, and each move of a guest.
+
+Method: docs/explanation/method.md, "Updates".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Any, Final
+
+from pytest_pveha.judge import guest_history as history
+from pytest_pveha.judge.intervals import Span, changes, touches
+from pytest_pveha.judge.measured import Measured, between
+from pytest_pveha.judge.outages import outages
+from pytest_pveha.judge.records import SECOND, Facts, TestFacts
+from pytest_pveha.record.kinds import NEVER, Seen, TaskRecord
+from pytest_pveha.terms.changes import SLACK
+from pytest_pveha.terms.finding import Finding, define
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.placement import Placement, seen_name
+from pytest_pveha.terms.tasks import MIGRATIONS, STOP_ALL
+from pytest_pveha.terms.updates import CLEAN, RESET, UNKNOWN, UPDATE
+
+FAILED: Final = define(
+    "update-failed",
+    "the update's command {program} ended with exit code {exit_code}",
+    "Read the command's output, and check which nodes it has updated",
+    ends_test=True,
+)
+ABORTED: Final = define(
+    "migration-failed",
+    "a migration of {subject} off {node} failed during the update",
+    "Read the log of that migration in the task history of {node}",
+    "warning",
+)
+
+GOING_DOWN: Final = 1800 * SECOND
+"""The longest time (ns) from a node's task that stops its guests until the node is gone."""
+
+
+@dataclass(frozen=True, slots=True)
+class Reboot:
+    """A node came back with another boot id."""
+
+    node: str
+    at: int
+    """When it was last seen before (mono ns)."""
+    away: Measured
+    """For how long its API port didn't respond."""
+    shutdown: str
+    """``clean``, ``reset`` or ``unknown``."""
+    role: str
+    """``crm-master`` or ``other``."""
+
+
+@dataclass(frozen=True, slots=True)
+class Move:
+    """A guest left its node, or a migration of it failed."""
+
+    guest: str
+    at: int
+    source: str
+    target: str
+    """Empty if the guest wasn't seen there."""
+    how: str
+    """``migration``, ``failed migration``, or ``no task`` if it only appeared on another node, as after a fence."""
+    seconds: int | None = None
+    """How long the task took."""
+
+
+def reboots(test: TestFacts) -> list[Reboot]:
+    """Return the reboots in their order; none if the test watched no update."""
+    nodes = test.scene.nodes if test.update else ()
+    found = [_reboot(test, node, boot) for node in nodes for boot in test.told(f"boots/{node}")]
+    return sorted(found, key=lambda reboot: (reboot.at, reboot.node))
+
+
+def _reboot(test: TestFacts, node: str, boot: Seen) -> Reboot:
+    probe = f"node:{node}"
+    silences = [
+        (outage.low, outage.start_low, outage.end_high)
+        for outage in outages(test.sampled(probe), test.limit(probe))
+        if outage.start_low is not None and outage.end_high is not None
+        if touches((outage.start_low, outage.end_high), [(boot.low, boot.high)])
+    ]
+    least, begin, end = max(silences, default=(0, boot.low, boot.high))
+    how = next((seen.new for seen in test.told(f"shutdown/{node}") if seen.old == boot.old), UNKNOWN)
+    shutdown = how if how in (CLEAN, RESET) else UNKNOWN
+    return Reboot(node, begin, between(least, end - begin), shutdown, _role(test, node, begin))
+
+
+def _role(test: TestFacts, node: str, gone: int) -> str:
+    """Return the node's role when its shutdown began: a CRM master hands over before its node is gone."""
+    booted = max((boot.high for boot in test.told(f"boots/{node}") if boot.high < gone), default=gone - GOING_DOWN)
+    stops = [task.begin for task in test.tasks or () if (task.type, task.node) == (STOP_ALL, node)]
+    began = max((stop for stop in stops if booted - SLACK <= stop <= gone), default=gone)
+    masters = changes(test, "master")
+    known = [seen for seen in masters if seen.high <= began] or masters[:1]
+    return "crm-master" if known and known[-1].new == node else "other"
+
+
+def moves(test: TestFacts) -> list[Move]:
+    """Return the moves of all guests in their order, also of those that aren't in the inventory."""
+    tasks: dict[str, list[TaskRecord]] = {sid: [] for sid in test.scene.guests}
+    for task in sorted(test.tasks or (), key=lambda task: task.begin):
+        if task.type in MIGRATIONS:
+            tasks.setdefault(str(GuestId(MIGRATIONS[task.type], task.id)), []).append(task)
+    found = [move for sid in tasks for move in (*_migrations(test, sid, tasks[sid]), *_jumps(test, sid, tasks[sid]))]
+    return sorted(found, key=lambda move: (move.at, move.guest))
+
+
+def _migrations(test: TestFacts, sid: str, tasks: list[TaskRecord]) -> Iterator[Move]:
+    sightings = [
+        *((seen.high, Placement.of(seen.new).node) for seen in test.told(f"service/{sid}")),
+        *((seen.high, history.node_of(seen)) for seen in _starts(test, sid)),
+        *((task.begin + SLACK, task.node) for task in tasks),
+    ]
+    for task in tasks:
+        began = task.begin + SLACK
+        seconds = max(0, (task.end - SLACK - began) // SECOND) if task.end < NEVER else None
+        if task in test.failed_migrations:
+            yield Move(sid, began, task.node, "", "failed migration", seconds)
+            continue
+        later = sorted((at, node) for at, node in sightings if at > began and node not in ("", task.node))
+        yield Move(sid, began, task.node, later[0][1] if later else "", "migration", seconds)
+
+
+def _jumps(test: TestFacts, sid: str, tasks: list[TaskRecord]) -> Iterator[Move]:
+    """Yield the guest's starts on another node that no migration explains."""
+    here, since = Placement.of(test.scene.guest(sid).was).node, 0
+    for start in _starts(test, sid):
+        node, span = history.node_of(start), (start.low, start.high)
+        if touches(span, [_span(task) for task in tasks if task in test.failed_migrations and task.node != node]):
+            continue  # the process that waited for it
+        migrated = [task for task in tasks if task not in test.failed_migrations and since < task.end]
+        if here and node != here and not any(task.begin <= start.high for task in migrated):
+            yield Move(sid, start.high, here, node, "no task")
+        here, since = node, max([start.high, *(task.end for task in migrated if task.begin <= start.high)])
+
+
+def _span(task: TaskRecord) -> Span:
+    return task.begin, task.end
+
+
+def _starts(test: TestFacts, sid: str) -> list[Seen]:
+    return [seen for seen in changes(test, seen_name("runs", sid)) if seen.old == "gone"]
+
+
+def findings(test: TestFacts) -> list[Finding]:
+    """Return what the update's command and its migrations say against it."""
+    if test.update is None:
+        return []
+    program, code = test.update.program, test.update.exit_code
+    aborted = [ABORTED(move.guest, node=move.source) for move in moves(test) if move.how == "failed migration"]
+    return [*([FAILED(program=program, exit_code=code)] if code else []), *aborted]
+
+
+def as_json(facts: Facts) -> dict[str, Any] | None:
+    """Return the update's object in verdict.json; None if the run watched none."""
+    test = facts.tests.get(UPDATE)
+    if test is None or test.update is None:
+        return None
+    return {
+        "program": test.update.program,
+        "exit_code": test.update.exit_code,
+        "reboots": [
+            {
+                "at": _utc(facts, reboot.at),
+                "node": reboot.node,
+                "role": reboot.role,
+                "shutdown": reboot.shutdown,
+                "low": reboot.away.low,
+                "high": reboot.away.high,
+            }
+            for reboot in reboots(test)
+        ],
+        "moves": [
+            {
+                "at": _utc(facts, move.at),
+                "guest": move.guest,
+                "from": move.source,
+                "to": move.target,
+                "how": move.how,
+                "seconds": move.seconds,
+            }
+            for move in moves(test)
+        ],
+    }
+
+
+def _utc(facts: Facts, mono: int) -> str | None:
+    """Return the moment to the second; None if the journal's times are damaged."""
+    if facts.first is None:
+        return None
+    try:
+        moment = datetime.fromisoformat(facts.first.utc) + timedelta(seconds=(mono - facts.first.mono) / SECOND)
+    except (ValueError, OverflowError):
+        return None
+    return f"{moment:%Y-%m-%dT%H:%M:%S}Z"
