@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.cli import parser
+from pytest_pveha.cli import parsed, parser
 
 ROOT = Path(__file__).parents[2]
 PAGES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")])
@@ -110,7 +110,7 @@ def test_make_demo_is_the_demo_of_an_installation() -> None:
 def known(words: list[str]) -> bool:
     """Whether the command line is one that `pveha` takes; placeholders in capitals stand for files."""
     try:
-        parser().parse_args(words)
+        parsed(words)
     except SystemExit as ended:
         return ended.code == 0
     return True
