@@ -44,7 +44,7 @@ class TcpProbe(Block):
     """Address of the guest."""
     port: Port
     """The application's port. Don't use port 22: up to ten connections a second make OpenSSH 9.8 and later (Debian 13)
-    block the address."""
+    block the address. MySQL and MariaDB do so after 100 (`max_connect_errors`), so ask them with a `command`."""
     timeout: ProbeTimeout | None = None
     """How long a connection may take, if 0.9 s aren't enough. The port is then asked once a second."""
 
