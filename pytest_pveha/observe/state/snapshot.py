@@ -84,10 +84,10 @@ def take_with_retries(observer: Observer, *, settings_too: bool = False) -> Snap
         with one_pass(observer.site.clock):
             seen = take(observer)
             snapshots.append(with_settings(observer, seen) if settings_too else seen)
-        return yes("all of it responds")
+        return yes("every node responds")
 
     try:
-        wait_until(Condition("the site seen whole", ask), RETRY_FOR, observer)
+        wait_until(Condition("reading the site's state", ask), RETRY_FOR, observer)
     except CantTell as error:
         raise SiteError(error.last_seen) from error
     return snapshots[0]
