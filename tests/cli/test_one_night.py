@@ -81,7 +81,8 @@ def test_five_nodes_are_proven_in_one_night(tmp_path: Path) -> None:
 
     assert verdict["verdict"] == "accepted (covering, simulated)", output
     answers = {row["id"]: row["verdict"] for row in verdict["requirements"]}
-    assert {answers[name] for name in ("hard-failure", "failover-failback", "watchdog", "ceph")} == {"accepted"}
+    assert {answers[name] for name in ("hard-failure", "failover-failback", "watchdog", "osd-failure")} == {"accepted"}
+    assert answers["ceph"] == "warning", "three copies rule the loss of two hosts out"
     assert took <= 4 * 3600
     assert len(losses) <= 20
     assert [row["why"] for row in deaths].count("reboot") == 2, "once per role"
