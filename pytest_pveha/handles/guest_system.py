@@ -11,13 +11,13 @@ from typing import Final
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles.agent import CannotRun, Inside, ProgramResult
+from pytest_pveha.handles.agent import Agent, CannotRun, Inside, ProgramResult
 
 RANDOM_PORTS: Final = 32768
 """From here on the system hands out ports, so they differ at each boot (ip_local_port_range; Windows: 49152)."""
 
 _NOT_FOUND: Final = (126, 127)
-"""Exit codes of lxc-attach for a program that it can't execute."""
+"""Exit codes of env and lxc-attach for a program that they can't execute."""
 _SUM = re.compile(r"\\?(?P<sum>[0-9a-f]{64}) [ *].*", re.DOTALL)
 _WINDOWS_SUM = re.compile(r"^(?P<sum>[0-9a-f]{64})\r?$", re.MULTILINE)
 _LISTENS = re.compile(r"^ *\d+: [0-9A-F]+:(?P<port>[0-9A-F]{4}) 0+:0000 0A ", re.MULTILINE)
@@ -26,9 +26,14 @@ _UNIT = re.compile(r"(?P<unit>\S+\.[a-z]+) +\S+ +failed\s")
 
 
 def run_program(inside: Inside, deadline: Deadline, *words: str, reads: bool = True) -> ProgramResult:
-    """Run the program in the guest. Raises CannotRun if it can't be started there, in a container too."""
-    ran = inside.run(deadline, *words, reads=reads)
-    if ran.status in _NOT_FOUND and "Failed to exec" in ran.err:
+    """Run the program in the guest. Raises CannotRun if it can't be started there, in a container too.
+
+    A Linux VM starts it through ``env``, which tells if it is missing. The agent's own error has typographic quotes, on
+    which pvedaemon fails, so that the API responds with status 596 after five seconds (seen on PVE 9.2.11).
+    """
+    through = ("env",) if isinstance(inside, Agent) and not inside.is_windows(deadline) else ()
+    ran = inside.run(deadline, *through, *words, reads=reads)
+    if ran.status in _NOT_FOUND and ("Failed to exec" in ran.err or ran.err.startswith("env: ")):
         raise CannotRun(f"{inside.sid} has no program `{words[0]}` that it can run")
     return ran
 

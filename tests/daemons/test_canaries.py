@@ -160,13 +160,11 @@ def test_an_agent_answers(way: tuple[Agent, Clock]) -> None:
         clock.sleep(0.1)
     assert ended == (0, "", "")
     assert agent.is_windows(soon()) is False
-    with pytest.raises(CannotRun):
-        agent.run(soon(), "pveha-no-such-program")
+    with pytest.raises(CannotRun, match="has no program"):  # the agent's own error wouldn't get through pvedaemon
+        guest_system.run_program(agent, soon(), "pveha-no-such-program")
     for gone in (pid, 4711):  # what has ended is told once
         with pytest.raises(ProtocolError, match=r"(?i)Agent error: .*pid"):
             agent.ended(gone, soon())
-    with pytest.raises(ProtocolError, match=r"Agent error: .*/no/such.*No such file or directory"):
-        agent.start(soon(), "/no/such")
 
 
 @real

@@ -69,7 +69,9 @@ def agent_exec(call: Call, node: str, vmid: str) -> dict[str, Any]:
         raise ApiError(400, PARAMETERS, {"input-data": f"value may only be {_LONGEST_INPUT} characters long"})
     guest, process = answering(call, vmid)
     if words[0] not in installed(call.world, guest):
-        why = f"Failed to execute child process “{words[0]}” (No such file or directory)"  # GLib, gspawn.c
+        if not is_windows(call.world, guest):  # pvedaemon can't send the quotes in GLib's message (PVE 9.2.11)
+            raise ApiError(596, "Broken pipe")
+        why = "Failed to execute helper program (No such file or directory)"  # GLib, gspawn-win32.c
         raise ApiError(500, f"Agent error: Guest agent command failed, error was '{why}'")
     return {"pid": call.world.canaries.start(guest, process, words, given)}
 
