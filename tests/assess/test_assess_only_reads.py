@@ -26,7 +26,7 @@ READS = re.compile(
     r"|journalctl (?!.*--(vacuum|rotate|flush|sync))|chronyc .*sources"
     r"|ip (-\w+ )*(addr|link|neigh|route) (show|get)"
     r"|ceph (--\S+ \d+ )*(status|health|df|fs dump"
-    r"|osd (dump|df|tree|crush rule dump|crush dump)|pg (ls|dump)|config get)"
+    r"|osd (dump|df|tree|crush rule dump|crush dump)|pg (ls|dump)|quorum_status|(tell mon\S+ )?config get)"
     r"|ssh .*root@\S+ (hostname|wc -c)$)(\b|(?<= )|$)"
 )
 """Commands that write nothing. A command that is new to the assessment has to be added here by somebody who knows."""

@@ -520,6 +520,7 @@ ELSEWHERE = {
     "isolation.py:preflight": f"{ISOLATED}::test_guests_that_no_watchdog_guards_are_not_isolated",
     "isolation.py:_addresses": f"{ISOLATED}::test_with_ceph_a_node_that_we_reach_through_another_is_not_isolated",
     "crash.py: takes no sysrq commands": f"{UNIT}::test_what_does_not_run_is_not_broken",
+    "watch.py:await_members": "tests/unit/scenario/test_members.py::test_a_fault_waits_for_members_without_ha",
     "resets.py: knows no reset": f"{UNIT}::test_a_bmc_without_a_reset_brings_nobody_back",
     "pulled_cords.py: is silent already": f"{CORD}::test_what_is_dead_already_is_not_pulled",
     "operator_steps.py: refuses to ": f"{CORD}::test_who_does_not_pull_breaks_nothing",

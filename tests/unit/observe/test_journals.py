@@ -45,8 +45,8 @@ class Journald:
         out, status = "", 0
         if command.startswith("date"):
             out = f"{self.now:.9f}"
-        elif command.startswith("test -d"):
-            status = 0 if self.on_disk else 1
+        elif command.startswith("ls /run/log/journal"):
+            out = "" if self.on_disk else "a1" * 16
         elif written := re.match(r"logger -t (\S+) '(.*?)' && journalctl --sync && ", command):
             self.log(written[1], written[2])
             begin = re.search(r"--cursor (\S+)", command)
