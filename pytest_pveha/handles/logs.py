@@ -99,7 +99,10 @@ def read_and_mark(node: Node, text: str, deadline: Deadline, begin: float | Mark
 
 
 def in_memory(node: Node, deadline: Deadline | None = None) -> bool:
-    """Return whether journald writes to memory only. It removes its folder in /run once it writes to disk."""
+    """Return whether journald writes to memory only. It removes its folder in /run once it writes to disk.
+
+    If ``Storage=volatile`` was changed since the boot, systemd 252 leaves that folder until the next one; 257 doesn't.
+    """
     result = node.ssh.run(quote("ls", _IN_MEMORY), deadline=deadline, reads=True)
     return any(map(_MACHINE_ID.fullmatch, result.stdout.decode(errors="replace").split()))
 

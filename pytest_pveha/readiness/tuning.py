@@ -46,7 +46,7 @@ def max_workers(observer: Observer) -> Answer:
     "journal-on-disk",
     "Every node keeps its journal on disk",
     "Set Storage=persistent in /etc/systemd/journald.conf there, then run `systemctl restart systemd-journald` and "
-    "`journalctl --flush`",
+    "`journalctl --flush`. On Proxmox VE 8 this warning then stays until the node's next reboot",
     short="Persistent journal",
     headline="{nodes} would lose the journal in a reset, so nobody could tell its cause",
     level="warning",

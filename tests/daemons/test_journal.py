@@ -287,12 +287,13 @@ def test_a_journal_in_memory_is_told_from_one_on_disk(node: Node) -> None:
     """Also if /var/log/journal exists."""
     setting = "/etc/systemd/journald.conf.d/storage.conf"
     node.act(ample(), "mkdir", "-p", "/etc/systemd/journald.conf.d", "/var/log/journal")
-    for storage in ("volatile", "persistent"):
-        node.act(ample(), "tee", setting, input=f"[Journal]\nStorage={storage}\n")
-        node.act(ample(), "systemctl", "restart", "systemd-journald")
-        node.act(ample(), "journalctl", "--flush")
-        assert in_memory(node) is (storage == "volatile")
-    node.act(ample(), "rm", setting)
+    assert not in_memory(node)
+    node.act(ample(), "tee", setting, input="[Journal]\nStorage=volatile\n")
+    node.act(ample(), "systemctl", "restart", "systemd-journald")
+    assert in_memory(node)
+    node.act(ample(), "rm", "-r", setting, "/run/log/journal")
+    node.act(ample(), "systemctl", "restart", "systemd-journald")
+    node.act(ample(), "journalctl", "--flush")
 
 
 @pytest.mark.daemons
