@@ -15,11 +15,11 @@ unexport PYTHONDONTWRITEBYTECODE  # hundreds of processes would each compile eve
 .PHONY: help demo test test-slow test-daemons daemon-packages lint types unit coverage bench proof corpus corpus-results pages lock clean
 
 help:
-	@echo "make demo      the main job on a simulated site with Ceph and backups (2 to 3 minutes);"
+	@echo "make demo      the main job on a simulated site with Ceph and backups (about 3 minutes);"
 	@echo "               the report lies in reports/latest"
 	@echo "make test      lint, types, and tests (TESTERS=$(TESTERS) at the same time)"
 	@echo "make test-slow  more whole runs on simulated sites (ten minutes)"
-	@echo "make test-daemons  the tests against real daemons, as root (LABS=$(LABS) laboratories side by side; ten minutes);"
+	@echo "make test-daemons  the tests against real daemons, as root (LABS=$(LABS) laboratories side by side; ten to twenty minutes);"
 	@echo "               installs Debian's packages for them (AGAIN=1: only what failed the last time, one by one)"
 	@echo "make coverage  the tests again, with what they reached"
 	@echo "make bench     how long it takes, and how right its figures are (some minutes)"

@@ -25,6 +25,7 @@ from pytest_pveha.history.samples import (
     Sample,
 )
 from pytest_pveha.terms import ha_timers
+from pytest_pveha.terms.updates import UPDATE
 
 State = Literal["worse", "watch", "better", "same", "new", "missing"]
 WORST_FIRST: Final[tuple[State, ...]] = ("worse", "watch", "better", "same", "new", "missing")
@@ -144,7 +145,12 @@ def _one(of: str, earlier: Sequence[Sample], now: Sequence[Sample]) -> Compared:
 
 
 def _key(sample: Sample) -> tuple[str, str]:
-    """Return what earlier samples must share: the subject and, unless the phase is the site's own, the fault."""
+    """Return what earlier samples must share: the subject and, unless the phase is the site's own, the fault.
+
+    A guest's downtime depends on the test, and on whether its node was the one to fall, which changes from run to run.
+    """
+    if sample.of == "downtime" and sample.fault != UPDATE:
+        return sample.subject, f"{sample.event} {'down' if sample.low else 'spared'}"
     return sample.subject, "" if sample.of in SITE else sample.fault
 
 

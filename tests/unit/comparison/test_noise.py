@@ -144,3 +144,18 @@ def test_one_downtime_is_no_regression() -> None:
     """Whether a guest is down at all may depend on which side of a cut wins."""
     (row,) = compare([sample(0.0, of="downtime")], [sample(200.0, of="downtime")])
     assert row.state == "watch"
+
+
+@pytest.mark.parametrize(
+    ("before", "event", "fault", "state"),
+    [
+        (0, "test", "power-cut", "new"),
+        (27, "another test", "power-cut", "new"),
+        (27, "test", "power-cut", "worse"),
+        (0, "test", "update", "worse"),
+    ],
+)
+def test_downtime_is_compared_with_the_same_test_if_it_hit_the_guest_then_too(before, event, fault, state) -> None:
+    """The node that falls changes from run to run. An update reaches every guest."""
+    earlier = [sample(before, f"{event} {n}", of="downtime", fault=fault, low=before) for n in (1, 2)]
+    assert one(earlier, [sample(159, f"test {n}", of="downtime", fault=fault) for n in (1, 2)]).state == state
