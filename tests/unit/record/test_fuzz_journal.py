@@ -63,10 +63,10 @@ def test_a_changed_journal_is_never_accepted(run: Path, examples: int) -> None:
 
 
 @pytest.mark.parametrize(
-    "step", [pytest.param(397, id="quick"), pytest.param(13, id="thorough", marks=pytest.mark.proof)]
+    "step", [pytest.param(97, id="quick"), pytest.param(13, id="thorough", marks=pytest.mark.proof)]
 )
 def test_every_bit_counts(run: Path, step: int) -> None:
-    """Each bit of the file, turned over, is noticed; ``make test`` turns over one in 397, ``make proof`` one in 13."""
+    """Each bit of the file, turned over, is noticed; ``make test`` turns over one in 97, ``make proof`` one in 13."""
     truth = bytearray(content())
     for place in range(0, len(truth) * 8, step):
         changed = bytearray(truth)
@@ -79,7 +79,7 @@ def test_a_journal_cut_anywhere_is_not_accepted(run: Path) -> None:
     """Without its last lines a run is cut off; within a line it is torn."""
     truth = content()
     ends = [place + 1 for place, byte in enumerate(truth) if byte == 10]
-    for size in sorted({*ends, *(end - 1 for end in ends), *range(0, len(truth), 211)}):
+    for size in sorted({*ends, *(end - 1 for end in ends), *range(0, len(truth), 61)}):
         if size < len(truth):
             (run / "journal.jsonl").write_bytes(truth[:size])
             assert "accepted" not in verdict_of(run), size
