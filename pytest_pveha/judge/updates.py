@@ -149,7 +149,7 @@ def _starts(test: TestFacts, sid: str) -> list[Seen]:
 
 
 def findings(test: TestFacts) -> list[Finding]:
-    """Return what the update's command and its migrations say against it."""
+    """Return a finding if the update's command failed, and one for each failed migration."""
     if test.update is None:
         return []
     program, code = test.update.program, test.update.exit_code

@@ -612,7 +612,7 @@ class AlertsOpen(AboutAlerts):
 
 @model
 class AlertsRead(AboutAlerts):
-    """Readings in a row, from the end of the ``first`` to the start of the ``last``. With ``trouble`` all failed."""
+    """The run read the alerts without a gap from ``first`` to ``last``. If ``trouble`` is set, every try failed."""
 
     KIND = "alerts.read"
 

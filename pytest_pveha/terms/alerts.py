@@ -1,4 +1,4 @@
-"""Which parts of a site, and which topics, the text of an alert names."""
+"""Find the nodes, guests and topics that an alert mentions."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 DEVICE: Final = "quorum device"
-"""The quorum device's machine among the nodes, guests, storages and switches that alerts may name."""
+"""The subject of an alert that names the quorum device's host."""
 
 TOPICS: Final = {
     "link": ("corosync", "knet", "ring", "link", "links", "switch"),
@@ -17,14 +17,14 @@ TOPICS: Final = {
     "ceph": ("ceph", "osd", "osds"),
     "storage": ("storage", "nfs", "iscsi", "mount", "multipath"),
 }
-"""The words by which an alert shows that it is about a part of a node, and not about its load or its disks."""
+"""Keywords for each topic. They tell an alert about a node's link from one about its load, for example."""
 
 _WORD: Final = re.compile(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])")
 """Splits ``CephOSDDown`` and ``corosync_ring0`` too."""
 
 
 def topics_in(text: str) -> list[str]:
-    """Return the topics of which the text has a word."""
+    """Return the topics that the text mentions."""
     words = {word.lower() for word in _WORD.findall(text)}
     return [topic for topic, known in TOPICS.items() if words.intersection(known)]
 
