@@ -12,7 +12,7 @@ LABS ?= 6
 HANGS := --timeout=600
 unexport PYTHONDONTWRITEBYTECODE  # hundreds of processes would each compile everything again
 
-.PHONY: help demo test test-slow test-daemons daemon-packages lint types unit coverage bench proof corpus corpus-results pages lock clean
+.PHONY: help demo test test-slow test-daemons test-labs daemon-packages lint types unit coverage bench proof corpus corpus-results pages lock clean
 
 help:
 	@echo "make demo      the main job on a simulated site with Ceph and backups (about 3 minutes);"
@@ -21,6 +21,7 @@ help:
 	@echo "make test-slow  more whole runs on simulated sites (ten minutes)"
 	@echo "make test-daemons  the tests against real daemons, as root (LABS=$(LABS) laboratories side by side; ten to twenty minutes);"
 	@echo "               installs Debian's packages for them (AGAIN=1: only what failed the last time, one by one)"
+	@echo "make test-labs  the same for the slow laboratories: Ceph, and guests with multipath and netem (twenty minutes)"
 	@echo "make coverage  the tests again, with what they reached"
 	@echo "make bench     how long it takes, and how right its figures are (some minutes)"
 	@echo "make proof     hours of checks on simulated sites: every test on healthy sites and with every planted defect,"
@@ -65,10 +66,12 @@ LAB_FILES := /tmp/pveha-lab-$(shell printf %s "$(CURDIR)" | cksum | cut -d' ' -f
 daemon-packages:
 	@python3 tests/daemons/packages.py
 
-test-daemons:
+test-daemons: WHICH := not lab
+test-labs: WHICH := lab
+test-daemons test-labs:
 	@$(MAKE) --no-print-directory -j2 $(VENV)/dev.stamp daemon-packages
 	@rm -rf $(LAB_FILES) && mkdir -m 700 $(LAB_FILES)
-	TMPDIR=$(LAB_FILES) $(BIN)/pytest tests/daemons -q -W error $(HANGS) -rs -m "not proof" --basetemp=$(LAB_FILES)/t \
+	TMPDIR=$(LAB_FILES) $(BIN)/pytest tests/daemons -q -W error $(HANGS) -rs -m "$(WHICH) and not proof" --basetemp=$(LAB_FILES)/t \
 	$(if $(AGAIN),--lf,-n $(LABS) --dist loadfile); status=$$?; rm -rf $(LAB_FILES); exit $$status
 
 coverage: $(VENV)/dev.stamp
