@@ -19,7 +19,7 @@ QUIET: Mapping[str, Any] = {
     "replicas": {}, "permitted": frozenset(), "never_touch": frozenset(), "tasks": (), "unsettled": {}, "clocks": {},
     "controller_guest": None, "api_answered": frozenset(), "ssh_answered": frozenset(), "seen_from": {},
     "addresses": {}, "privileges": {}, "source": None, "watchdog_clients": {}, "reach": Reach(frozenset()),
-    "unplaceable": {}, "unfit": (),
+    "unplaceable": {}, "storage_health": {}, "unfit": (),
 }  # fmt: skip
 """What a survey finds where a test says nothing else: nothing."""
 

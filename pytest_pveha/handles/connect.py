@@ -26,6 +26,7 @@ from pytest_pveha.handles.rack_operator import RackOperator
 from pytest_pveha.handles.replication import Replication
 from pytest_pveha.handles.restored_guests import RestoredGuests
 from pytest_pveha.handles.site import Site
+from pytest_pveha.handles.storage_health import HealthCommand
 from pytest_pveha.handles.storages import Storages
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.driver import Driver
@@ -75,7 +76,12 @@ def site_over(inventory: InventoryFile, api: PveApi, nodes: Nodes, clock: Clock)
             ClusteredService(one.members, one.needed, one.rto, probed(f"service:{name}", one.probes, inventory.base))
             for name, one in inventory.model.services.items()
         ),
-        served={name: storage.redundant for name, storage in inventory.model.storages.items()},
+        served={name: storage.redundant for name, storage in inventory.model.served.items()},
+        storage_health={
+            name: HealthCommand(storage.healthy, inventory.base, storage.healthy_within)
+            for name, storage in inventory.model.storages.items()
+            if storage.healthy
+        },
         replica_age=inventory.model.replication.max_age if inventory.model.replication else None,
         replicated=frozenset(inventory.model.replication.guests if inventory.model.replication else ()),
         replica_rpo=_replica_rpo(inventory),

@@ -44,7 +44,7 @@ class Inventory(Block):
     backup: Backup | None = None
     """Backups; absent = not applicable."""
     storages: Mapping[StorageId, SharedStorage] = Field(default_factory=dict)
-    """NFS and iSCSI storages to test, by their names in PVE; absent = not applicable."""
+    """Shared storages to test or to wait for, by their names in PVE; absent = not applicable."""
     quorum_device: QuorumDevice | None = None
     """External vote; absent = not applicable."""
     replication: Replication | None = None
@@ -68,6 +68,11 @@ class Inventory(Block):
     def ha_guests(self) -> tuple[Guest, ...]:
         """The guests that HA must keep running."""
         return tuple(guest for guest in self.guests if guest.ha)
+
+    @property
+    def served(self) -> Mapping[str, SharedStorage]:
+        """The storages whose servers are tested."""
+        return {name: storage for name, storage in self.storages.items() if storage.has_server}
 
     def guest(self, guest_id: str) -> Guest | None:
         """Return the guest with that id, if there is one."""

@@ -136,10 +136,19 @@ class FailoverStep(Block):
 
 
 class SharedStorage(Block):
-    """An NFS or iSCSI storage that a machine outside of the cluster provides to all nodes."""
+    """A storage that all nodes use."""
 
     redundant: bool = False
     """Set it to `true` if no single machine, switch or cable can take the storage away."""
+    healthy: Argv | None = None
+    """A program on the test machine that ends with 0 when all copies are in sync. No node is taken down before."""
+    healthy_within: PositiveDuration = 1800.0
+    """How long a test waits for that."""
+
+    @property
+    def has_server(self) -> bool:
+        """Whether its server is tested. A block with only ``healthy`` is about a storage on the nodes, such as DRBD."""
+        return self.healthy is None or bool(self.model_fields_set - {"healthy", "healthy_within"})
 
 
 class Replication(Block):

@@ -86,7 +86,7 @@ def to_prove(tests: Iterable[SuiteTest], inventory: InventoryFile) -> list[dict[
     subjects = {
         "nodes": list(inventory.model.nodes),
         "guests": [guest.id for guest in inventory.model.ha_guests],
-        "storages": list(inventory.model.storages),
+        "storages": list(inventory.model.served),
         "switches": switches(inventory),
     }
     rows: dict[tuple[str, str], dict[str, Any]] = {}

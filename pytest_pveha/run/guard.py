@@ -14,13 +14,15 @@ from pytest_pveha.errors import (
 from pytest_pveha.faults.crash import KernelCrash
 from pytest_pveha.faults.fault import Fault, Reach
 from pytest_pveha.faults.safety.interlock import SiteSurvey, interlock, losses
+from pytest_pveha.faults.safety.objections import storages
+from pytest_pveha.faults.safety.objections.codes import Cause, cause_of
 from pytest_pveha.faults.safety.objections.survey import Terms
 from pytest_pveha.forecast.before_fault import Forecaster
 from pytest_pveha.forecast.track_record import measured
 from pytest_pveha.handles.rack_operator import call
 from pytest_pveha.history import History
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.observe.answer import Answer, no, yes
+from pytest_pveha.observe.answer import Answer, never, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.ha import PASSING, nobody_moves
 from pytest_pveha.observe.observer import Observer
@@ -44,6 +46,18 @@ def _nobody_works(observer: Observer) -> Answer:
     tasks = cluster.running_tasks() if cluster.proxmox else ()
     work = [f"{task.type} {task.id} on {task.node}" for task in tasks if task_type(task.type).busy]
     return no(", ".join(work)) if work else yes("none")
+
+
+def _resynced(storage: str) -> Condition:
+    """The storage is healthy. The wait ends at once if its command can't be run."""
+
+    def ask(observer: Observer) -> Answer:
+        found = storages.asked(observer.site, storage)
+        if found is None:
+            return yes("its command ended with status 0")
+        return (no if cause_of(found) is Cause.PASSING else never)(found.details)
+
+    return Condition(f"storage {storage} is healthy", ask)
 
 
 class Guard:
@@ -70,6 +84,9 @@ class Guard:
             PreflightRefused: it can't, or that is unknown. Nothing was touched.
         """
         self._permission.allow_reach(reach)
+        # no resync ends while an active fault keeps a copy away
+        if storages.may_cost_copies(reach) and not any(map(storages.may_cost_copies, standing)):
+            self._await_storages()
         quiet = Condition("no backup or migration is under way", _nobody_works)
         with contextlib.suppress(NotMet, CantTell):  # the interlock says why
             wait_until(quiet, PASSES if standing else ENDS, self._observer, every=5.0)
@@ -120,6 +137,14 @@ class Guard:
             return
         if line.guests:
             line.write_to(self._observer.write)
+
+    def _await_storages(self) -> None:
+        """Wait until the storages' own commands call them healthy, but not beyond the consent's end."""
+        for name, command in self._observer.site.storage_health.items():
+            left = self._permission.left
+            within = command.within if left is None else min(command.within, max(left - self.takes, 0.0))
+            with contextlib.suppress(NotMet, CantTell):  # the interlock says why
+                wait_until(_resynced(name), within, self._observer, every=5.0)
 
     def _survey(self, reach: Reach) -> SiteSurvey:
         """Return a survey of the site. HA services that are on their way get a minute to arrive first."""

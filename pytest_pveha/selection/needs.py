@@ -184,6 +184,8 @@ def _missing(item: pytest.Item, needs: dict[str, Any], inventory: InventoryFile)
     for block in ("ceph", "backup", "quorum_device", "replication", "services", "storages"):
         if needs.get(block) and getattr(inventory.model, block) in (None, {}):
             return f"the inventory has no {block} block"
+    if needs.get("storages") and not inventory.model.served:
+        return "the inventory's storages only have a command for their health"
     return None
 
 

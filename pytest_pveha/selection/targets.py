@@ -36,7 +36,7 @@ def targets(inventory: InventoryFile, scope: str, roles: Sequence[str]) -> dict[
         "room": [role for role in ROOM_ROLES if role.startswith(tuple(roles)) or set(roles) == set(ROLES)],
         "feed": feeds(inventory),
         "switch": switches(inventory),
-        "served": list(inventory.model.storages),
+        "served": list(inventory.model.served),
         "whole_tier": whole_tiers(inventory),
     }
     if scope == "all":

@@ -12,7 +12,7 @@ from dataclasses import replace
 
 from pytest_pveha.errors import PreflightRefused, SiteError
 from pytest_pveha.faults.fault import Reach
-from pytest_pveha.faults.safety.objections import backups, data, guests, manager, ourselves, votes
+from pytest_pveha.faults.safety.objections import backups, data, guests, manager, ourselves, storages, votes
 from pytest_pveha.faults.safety.objections.codes import Cause, Objections, objection
 from pytest_pveha.faults.safety.objections.words import listed, target
 from pytest_pveha.terms.finding import Finding, carrying, in_words
@@ -24,6 +24,7 @@ class SiteSurvey(
     manager.ManagerSurvey,
     ourselves.OwnSurvey,
     backups.RestoreSurvey,
+    storages.StorageSurvey,
 ):
     """The site before one fault, as all rules together need it."""
 
@@ -40,7 +41,7 @@ NOW: tuple[Rule, ...] = (
     votes.two_halves, votes.override, votes.config, votes.brief, manager.armed,
     guests.unfit, guests.never_touch, guests.bystanders, guests.unseen, guests.hung, guests.paused,
     manager.busy, manager.given_up, manager.clocks, ourselves.controller, ourselves.privileges, manager.watchdog,
-    backups.space, backups.copy_memory, backups.restorable,
+    backups.space, backups.copy_memory, backups.restorable, storages.in_sync,
 )  # fmt: skip
 
 RULES = LEFT + NOW

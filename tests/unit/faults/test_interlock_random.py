@@ -18,6 +18,7 @@ from pytest_pveha.faults.safety import interlock
 from pytest_pveha.faults.safety.interlock import objections
 from pytest_pveha.faults.safety.objections.backups import NEARFULL, RestoreSource
 from pytest_pveha.faults.safety.objections.manager import SETTLED
+from pytest_pveha.faults.safety.objections.storages import HEALTH_UNKNOWN, NOT_HEALTHY
 from pytest_pveha.handles.cluster import RunningTask, Totem
 from pytest_pveha.handles.node import ClockOffset, Votes
 from pytest_pveha.terms.finding import Code
@@ -299,12 +300,21 @@ def _watchdog(draw: Draw) -> Case:
     return replace(MINE, watchdog_clients=clients), wish, unit != "corosync" and not meant and clients != {node: False}
 
 
+def _in_sync(draw: Draw) -> Case:
+    """A resync stands against the loss of a node or of a storage's server, but not against that of a guest."""
+    said = draw(st.sampled_from([None, NOT_HEALTHY("drbd", "status 1"), HEALTH_UNKNOWN("drbd", "no such file")]))
+    hung, killed = (replace(NOTHING, guests=GuestLoss(**{how: frozenset({"vm:101"})})) for how in ("hung", "down"))
+    wish = draw(st.sampled_from([ONE, hung, killed]))
+    return replace(MINE, storage_health={"vsan": None, "drbd": said}), wish, said is not None and wish is not killed
+
+
 RULES: dict[str, Callable[[Draw], Case]] = {
     each.__name__.removeprefix("_"): each
     for each in (
         _restorable, _copy_memory, _space, _hung, _never_touch, _bystanders, _unseen, _paused, _memory, _replicas,
         _enough, _membership_time, _maintenance, _clean, _flags, _stoppable, _room, _mons, _sight, _way, _two_halves,
         _override, _config, _brief, _armed, _busy, _given_up, _clocks, _controller, _privileges, _watchdog, _unfit,
+        _in_sync,
     )
 }  # fmt: skip
 
