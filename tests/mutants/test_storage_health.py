@@ -48,7 +48,7 @@ def test_no_node_is_lost_unless_the_command_succeeds(program: str, code: str) ->
 
 @pytest.mark.parametrize(
     ("block", "tested"),
-    [({}, True), ({"healthy": ["x"], "healthy_within": 5}, False), ({"healthy": ["x"], "redundant": True}, True)],
+    [({}, True), ({"healthy": ["x"], "healthy_within": "5 s"}, False), ({"healthy": ["x"], "redundant": True}, True)],
 )
 def test_a_storage_with_only_a_health_command_has_no_server_to_cut(block: dict, tested: bool) -> None:
     with whole_run.place() as here:
