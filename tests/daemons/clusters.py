@@ -111,7 +111,7 @@ class Cluster:
         self._key = key
         self.machines: dict[str, Machine] = {}
         for number, name in enumerate(names, first):
-            self.machines[name] = lab.machine(
+            self.machines[name] = self._machine(
                 name, {net: f"10.77.{at}.{number}/24" for at, net in enumerate(("mgmt", "ring0", "ring1"))}
             )
         for machine in self.machines.values():
@@ -136,6 +136,9 @@ class Cluster:
         self.site: Site = connect(load(self.file), CLOCK)
         self.observer = Observer(self.site, lambda kind, data: None)
         lab.at_end.append(self.site.close)
+
+    def _machine(self, name: str, addresses: Mapping[str, str]) -> Machine:
+        return self.lab.machine(name, addresses)
 
     def _conf(self) -> str:
         nodes = "".join(

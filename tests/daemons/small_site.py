@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from clusters import Cluster
+from debian_node import DebianNode
 from lab import Machine
 
 from pytest_pveha.inventory import node_digest
@@ -23,6 +24,9 @@ TOOLS = ("systemctl", "systemd-run", "journalctl", "logger")
 PORT = 7100
 LONG = 840.0
 """Seconds that a command of a user may take."""
+PLAYED_VM = """$0 = "qemu-system-x86_64 -id $ARGV[0] -S";
+my $port = IO::Socket::INET->new(LocalPort => $ARGV[1], Listen => 50, ReuseAddr => 1) or die; 1 while $port->accept"""
+"""A Debian node has no QEMU: its guest is a process of that name with an open port."""
 
 
 @dataclass(frozen=True)
@@ -52,7 +56,7 @@ class SmallSite:
         self.cluster = cluster
         self.folder = folder
         for machine in cluster.machines.values():
-            for name in TOOLS:
+            for name in () if isinstance(machine, DebianNode) else TOOLS:
                 tool = machine.path(f"/usr/local/bin/{name}")
                 shutil.copy(Path(__file__).parent / "played_node.py", tool)
                 tool.chmod(0o755)
@@ -61,8 +65,11 @@ class SmallSite:
             self._boot(machine)
 
     def _boot(self, machine: Machine) -> None:
-        machine.run("/usr/local/bin/systemctl", "--boot")
         number = self._number(machine.name)
+        if isinstance(machine, DebianNode):
+            machine.daemon("perl", "-MIO::Socket::INET", "-e", PLAYED_VM, str(number), str(PORT))
+            return
+        machine.run("/usr/local/bin/systemctl", "--boot")
         # PVE's own QEMU is told its guest's number by an option -id, which Debian's does not have
         machine.daemon(
             "qemu-system-x86_64", "-name", f"guest -id {number} ", "-accel", "tcg", "-m", "16", "-nodefaults",
@@ -140,6 +147,7 @@ def tidy(site: SmallSite) -> None:
     """No rule, timer, file or lease of a run is on any node."""
     for machine in site.cluster.machines.values():
         assert machine.run("nft", "list", "ruleset") == ""
-        assert machine.run("find", "/var/lib/pveha", "-mindepth", "1") == ""
-        assert machine.run("/usr/local/bin/systemctl", "list-units", "pveha-*") == ""
+        assert machine.run("find", "/var/lib", "-maxdepth", "2", "-path", "/var/lib/pveha/*") == ""
+        systemctl = "systemctl" if isinstance(machine, DebianNode) else "/usr/local/bin/systemctl"
+        assert machine.run(systemctl, "list-units", "pveha-*", "--no-legend") == ""
         assert "pveha" not in machine.run("ls", "/var/lib/corosync", "/etc/systemd/system")
