@@ -254,7 +254,7 @@ consent:
   ticket: CHG-2026-0117
   not_before: 2026-03-07T20:00:00+01:00
   not_after: 2026-03-08T04:00:00+01:00
-  faults: [power, process, network, guest, maintenance]   # also: quorum, storage, restore
+  faults: [power, process, network, guest, maintenance]   # also: quorum, storage, restore, saturation
   targets: [pve2, pve3, "vm:101", "vm:104"]               # or: all
   site_reset: false           # true = also what may reset more than its victim
   combined: false             # true = also a second fault while the site recovers from the first

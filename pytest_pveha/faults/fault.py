@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterable
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import asdict, astuple, dataclass, field, replace
 from enum import IntEnum
 from functools import reduce
@@ -306,6 +307,10 @@ class Fault(ABC):
     @abstractmethod
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Return what nodes do by themselves if we died. An undo's ``secret`` is in the file ``kept`` + ``.secret``."""
+
+    def watching(self, observer: Observer) -> AbstractContextManager[None]:
+        """Return what measures or guards the fault besides the sentinel, from before ``inject`` until ``heal``."""
+        return nullcontext()
 
     @abstractmethod
     def inject(self, observer: Observer) -> None:

@@ -64,12 +64,17 @@ def echoes(node: Node, host: str, count: int, interval: float, deadline: Deadlin
     return Echoes(int(sent["sent"]), in_order, result.asked_at, result.answered_at)
 
 
-def latencies(node: Node, deadline: Deadline | None = None) -> dict[int, LinkLatency]:
-    """Return the slowest link to each other node (by id), as this node's corosync measured it."""
-    output = node.command(deadline, "corosync-cmapctl", "-m", "stats")
+def link_keys(output: str) -> dict[tuple[int, int], dict[str, int]]:
+    """Return the keys of each link in corosync's stats map, by the other node's id and the link's number."""
     stats: dict[tuple[int, int], dict[str, int]] = {}
     for peer, link, key, value in _LINK.findall(output):
         stats.setdefault((int(peer), int(link)), {})[key] = int(value)
+    return stats
+
+
+def latencies(node: Node, deadline: Deadline | None = None) -> dict[int, LinkLatency]:
+    """Return the slowest link to each other node (by id), as this node's corosync measured it."""
+    stats = link_keys(node.command(deadline, "corosync-cmapctl", "-m", "stats"))
     slowest: dict[int, LinkLatency] = {}
     for (peer, _), keys in sorted(stats.items()):
         if not keys.get("latency_samples") or not {"latency_ave", "latency_max"} <= keys.keys():

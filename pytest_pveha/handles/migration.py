@@ -69,13 +69,17 @@ def refusals(node: Node, ways: Mapping[str, tuple[str, bool]]) -> dict[str, str]
     return dict(zip(ways, map(_refused, node.run_each(lines) if lines else ()), strict=True))
 
 
-def _login(other: str, at: str, *, by_file: bool) -> ShellLine:
-    options = ["BatchMode=yes", f"ConnectTimeout={CONNECTS}", "UpdateHostKeys=no", f"HostKeyAlias={other}"]
+def ssh_to(other: str, at: str, *more: str, by_file: bool) -> tuple[str, ...]:
+    """Return the words by which a node logs in to another at that address, with ``more`` options of ssh_config(5)."""
+    options = ["BatchMode=yes", f"ConnectTimeout={CONNECTS}", "UpdateHostKeys=no", f"HostKeyAlias={other}", *more]
     if by_file:
         options += [f"UserKnownHostsFile={_keys(other)}", "GlobalKnownHostsFile=none"]
-    words = [word for option in options for word in ("-o", option)]
+    return "ssh", "-e", "none", *(word for option in options for word in ("-o", option)), f"root@{at}"
+
+
+def _login(other: str, at: str, *, by_file: bool) -> ShellLine:
     sent = quote("head", "-c", BULK, "/dev/zero")
-    taken = quote("timeout", HANGS, "ssh", "-e", "none", *words, f"root@{at}", "wc", "-c")
+    taken = quote("timeout", HANGS, *ssh_to(other, at, by_file=by_file), "wc", "-c")
     return piped(sent, taken)
 
 

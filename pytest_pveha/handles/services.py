@@ -141,3 +141,10 @@ def _remote(texts: Iterator[str] | list[str]) -> tuple[str, ...]:
 def is_public(address: str) -> bool:
     """Return whether the address belongs to the public internet."""
     return ip_address(address).is_global
+
+
+def host_of(server: str) -> str:
+    """Return a storage's server without brackets and port."""
+    if server.startswith("["):
+        return server[1:].partition("]")[0]
+    return server.partition(":")[0] if server.count(":") == 1 else server

@@ -43,6 +43,11 @@ def whatever_comes(line: ShellLine) -> ShellLine:
     return ShellLine(f"{line} 2>/dev/null || true")
 
 
+def detached(line: ShellLine, source: str) -> ShellLine:
+    """Start the command in a session of its own with that file as its input, and don't wait for it."""
+    return ShellLine(f"setsid -f {line} < {quote(source)} > /dev/null 2>&1")
+
+
 def ending_by(deadline: Deadline | None) -> tuple[str, str]:
     """Return the words that end a command on the node at the deadline, in case it hangs as with a hung corosync."""
     return "timeout", str(math.ceil(seconds_left(deadline)) + 1)
@@ -51,6 +56,7 @@ def ending_by(deadline: Deadline | None) -> tuple[str, str]:
 __all__ = [
     "ShellLine",
     "all_of",
+    "detached",
     "each_of",
     "ending_by",
     "into",

@@ -16,6 +16,7 @@ from pytest_pveha.history import History, history, plain
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.unsafe_plugins import ONE_BY_ONE
 from pytest_pveha.inventory import InventoryFile, parse_duration
+from pytest_pveha.inventory.people import OPTIONAL_KINDS
 from pytest_pveha.planning.preview import only_plans, seconds_of, to_prove, unconsented
 from pytest_pveha.run.folder import reports
 from pytest_pveha.run.run_plan import Plan
@@ -67,6 +68,7 @@ class SelectedTests:
         self._unprovable: list[dict[str, Any]] = []
         self._uncollected: list[dict[str, Any]] = []
         self._covered: list[dict[str, Any]] = []
+        self._not_granted: list[dict[str, Any]] = []
         self._later: list[dict[str, Any]] = []
         self._every_target = False
         """Whether tests get the targets of the widest scope."""
@@ -131,6 +133,7 @@ class SelectedTests:
         self._interpret(config, items)
         result = yield
         self._keep_preset(items)
+        self._leave_out_not_granted(items)
         self._leave_out_unprovable(items)
         self._leave_out_surplus(items)
         if self.campaign is not None and self._inventory is not None:
@@ -170,6 +173,17 @@ class SelectedTests:
             self._later += [test.row(why.OUTSIDE_PRESET(preset=name)) for test in tests]
             removed = {test.item for test in tests}
             items[:] = [item for item in items if item not in removed]
+
+    def _leave_out_not_granted(self, items: list[pytest.Item]) -> None:
+        """Remove the tests of optional kinds of fault that the site's consent lacks. The run is whole without them."""
+        consent = self._inventory.model.consent if self._inventory is not None else None
+        if consent is None:
+            return
+        lacking = OPTIONAL_KINDS.difference(consent.faults)
+        for test in suite_tests(items):
+            if kinds := lacking.intersection(test.declared.families if test.declared else ()):
+                self._not_granted.append(test.row(why.NOT_GRANTED(kind=min(kinds))))
+                items.remove(test.item)
 
     def _leave_out_unprovable(self, items: list[pytest.Item]) -> None:
         """Remove the selected tests that the site can't pass for want of redundancy."""
@@ -280,7 +294,11 @@ class SelectedTests:
 
     def explain_empty(self, progress: Progress) -> None:
         """Print why no test is left to run: a run that ends with pytest's exit code 5 has no report."""
-        rows_by_reason = {"not applicable": self._not_applicable, "waived": self._waived}
+        rows_by_reason = {
+            "not applicable": self._not_applicable,
+            "waived": self._waived,
+            "not granted": self._not_granted,
+        }
         for word, rows in rows_by_reason.items():
             for row in rows:
                 progress.line(f"{word}: {row['id']}: {row['reason']}")
@@ -292,7 +310,7 @@ class SelectedTests:
         """Return what this run is asked to do, and which tests it leaves out for which reason."""
         assert self._inventory is not None
         destructive = any(not test.only_looks for test in selected)
-        left_out_rows = [*self._not_applicable, *self._waived, *self._unprovable, *self._covered]
+        left_out_rows = [*self._not_applicable, *self._waived, *self._unprovable, *self._covered, *self._not_granted]
         listed = {plain(test.id) for test in selected} | {row["id"] for row in [*left_out_rows, *self._later]}
         others = {test.id: test for test in [*self._deselected, *suite_tests(list(every_test(session)))]}
         self._refuse_waivers(session, self._inventory, {plain(test.id) for test in selected} | others.keys())
@@ -318,6 +336,7 @@ class SelectedTests:
             not_asked=[
                 *(test.row(why.ONLY_LOOKS()) for test in omitted if test.id not in listed),
                 *self._covered,
+                *self._not_granted,
             ],
             wanted=to_prove([test for test in known if test.not_applicable is None], self._inventory),
             history=self._history,

@@ -21,7 +21,7 @@ from pytest_pveha.inventory.values import (
     Url,
 )
 
-FaultKind = Literal["power", "process", "network", "quorum", "storage", "guest", "maintenance", "restore"]
+FaultKind = Literal["power", "process", "network", "quorum", "storage", "guest", "maintenance", "restore", "saturation"]
 
 FAULT_KINDS: Final[dict[str, str]] = {
     "power": "a node's power, by BMC, PDU or hand",
@@ -32,8 +32,12 @@ FAULT_KINDS: Final[dict[str, str]] = {
     "guest": "guests: killed, migrated, relocated",
     "maintenance": "clean reboots, maintenance mode, rolling updates",
     "restore": "guests restored beside the originals",
+    "saturation": "the migration and storage networks, filled for some seconds",
 }
 """The kinds of fault that consent can grant."""
+
+OPTIONAL_KINDS: Final = frozenset({"saturation"})
+"""Kinds whose tests are left out if a consent lacks them, so that an older consent still gives a whole run."""
 
 
 class Organisation(Block):

@@ -177,6 +177,8 @@ class TestFacts:
     audits: list[AuditLine] = field(default_factory=list)
     paths: list[PathLine] = field(default_factory=list)
     echoes: list[Echo] = field(default_factory=list)
+    rings: list[kinds.RingLine] = field(default_factory=list)
+    nic_loads: list[kinds.NicLoad] = field(default_factory=list)
     asks: dict[str, int] = field(default_factory=dict)
     """Step that people were asked to do → when they were asked (mono ns)."""
     answers: dict[str, AnswerLine] = field(default_factory=dict)
@@ -485,6 +487,10 @@ def _take_observation(test: TestFacts, data: LineData) -> bool:
             test.paths.append(data)
         case Echo():
             test.echoes.append(data)
+        case kinds.RingLine():
+            test.rings.append(data)
+        case kinds.NicLoad():
+            test.nic_loads.append(data)
         case BackupLine():
             test.backups.append(data)
         case kinds.TasksLine():

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import lru_cache
+from itertools import product
 from typing import Any, Final, Protocol
 
 from pytest_pveha.judge import recorded
@@ -44,6 +45,8 @@ class Requirement:
     """A measure. If any accepted test of the run claims it of a node, that is a result for this node, too."""
     by_any: bool = False
     """Whether any of its tests answers it, and so do the checks before the first fault and after the last."""
+    newer: bool = False
+    """Whether released versions lacked its tests. A journal that lists none of them isn't asked this question."""
 
 
 _FENCING = tuple(
@@ -116,6 +119,12 @@ REQUIREMENTS: Final = (
             "stretched/test_switch_loss.py::test_switch_pulled",
             f"{_GUEST}without_its_network",
         ),
+    ),
+    Requirement(
+        "slow-network",
+        "Corosync tolerates latency, packet loss and a full network",
+        ("quorum/test_slow_network.py", "quorum/test_saturation.py"),
+        newer=True,
     ),
     Requirement("osd-failure", "Ceph survives the failure of an OSD", ("storage/test_osd_failure.py",)),
     Requirement("restore", "Backups restore completely and in time", ("backup/test_restore.py",)),
@@ -239,7 +248,9 @@ def answers(tests: Sequence[Judged], facts: Facts, table: Sequence[Requirement] 
         for name, _, why in recorded.left_out(facts.opened, key)
         if why.code != COVERED.name
     }
-    return tuple(_answer(_with_stand_in(requirement, tests), tests, facts, left_out) for requirement in table)
+    listed = [*left_out, *(test.id for test in tests)]
+    asked = [one for one in table if not one.newer or any(is_named(*pair) for pair in product(one.tests, listed))]
+    return tuple(_answer(_with_stand_in(requirement, tests), tests, facts, left_out) for requirement in asked)
 
 
 @lru_cache(maxsize=1 << 16)

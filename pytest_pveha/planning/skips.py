@@ -110,6 +110,8 @@ PRECONDITIONS: Mapping[str, Precondition] = {
     "test_failover_to_a_replica": _replicas,
     "test_guests_outlast_a_silent_server": _holds_disks,
     "test_short_cut_resets_nobody": _short_cut,
+    "test_saturated_migration_network": _short_cut,
+    "test_saturated_storage_networks": _short_cut,
     "test_short_cut_between_two_nodes": _short_loss,
     "test_cut_that_the_token_does_not_need": _short_loss,
     "test_short_loss_of_quorum_resets_nobody": _short_loss,

@@ -101,7 +101,7 @@ def corosync_dedicated(observer: Observer) -> Answer:
             yield "Ceph", wired.cards_at(address)
         for storage in storages:
             if storage.server and storage.on(node.name):
-                for address in services.resolved(node, _host(storage.server))[:1]:
+                for address in services.resolved(node, services.host_of(storage.server))[:1]:
                     yield f"storage {storage.name}", wired.cards(link_to(node, address))
 
     shared: dict[tuple[str, ...], dict[str, frozenset[str]]] = {}
@@ -240,13 +240,6 @@ def _alone(seen: Mapping[str, list[lldp.Neighbour]]) -> dict[str, list[str]]:
         if len(switches) == 1:
             alone.setdefault(switches[0].name, []).append(node)
     return alone
-
-
-def _host(server: str) -> str:
-    """Return a storage's server without brackets and port."""
-    if server.startswith("["):
-        return server[1:].partition("]")[0]
-    return server.partition(":")[0] if server.count(":") == 1 else server
 
 
 def _nics(nodes: Mapping[str, frozenset[str]]) -> str:

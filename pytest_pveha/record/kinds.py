@@ -1008,6 +1008,53 @@ class Echo(LineData):
 
 
 @model
+class RingLine(LineData):
+    """What a node's corosync measured since its last such line, while its network was slow or full. Times are in ms."""
+
+    KIND = "ring"
+
+    node: str = ""
+    token: float = 0.0
+    """The token timeout in force."""
+    token_wait: float = 0.0
+    """How long ago the token had last come."""
+    tokens_lost: int = 0
+    retransmits: int = 0
+    peer: str = ""
+    link: int | None = None
+    """The slowest of the links that carried corosync's messages; None if no ping was answered on them."""
+    least: float | None = None
+    most: float | None = None
+    """The bounds of the mean round trip on that link."""
+
+    @property
+    def is_sound(self) -> bool:
+        counts = min(self.token_wait, self.tokens_lost, self.retransmits) >= 0
+        return bool(self.node) and self.token > 0 and counts and 0 <= (self.least or 0) <= (self.most or 0)
+
+
+@model
+class NicLoad(LineData):
+    """What a NIC sent on average while its network was filled, and what it could have sent, in Mbit/s."""
+
+    KIND = "nic.load"
+
+    node: str = ""
+    nic: str = ""
+    speed: float = 0.0
+    sent: float = 0.0
+
+    @property
+    def share(self) -> float:
+        """The per cent of its speed."""
+        return 100 * self.sent / self.speed
+
+    @property
+    def is_sound(self) -> bool:
+        return self.speed > 0 and self.sent >= 0
+
+
+@model
 class BackupLine(LineData):
     """A guest's newest backup, with the bounds of its age in seconds."""
 

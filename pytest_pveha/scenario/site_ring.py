@@ -18,6 +18,11 @@ class SiteRing(Ring):
         """Return the same times."""
         return cls(ring.token, ring.device, ring.agreement)
 
+    @property
+    def token_ms(self) -> float:
+        """The token timeout in milliseconds."""
+        return round(1000 * self.token)
+
     def harmless_cut(self) -> str:
         """Return a duration for a cut that must reset nobody; skip the test if it ends before the token is lost."""
         if self.blip < self.token:

@@ -24,7 +24,8 @@ from pytest_pveha.selection.targets import (
 WORDS = (
     "any_bmc", "backup", "bmcs", "ceph", "even", "feeds", "guests", "links", "live_restore", "losses", "mains",
     "manual_failover", "nodes", "pbs", "proxmox", "quorum_device", "replication", "restore", "rooms", "second_link",
-    "services", "storages", "switch_hand", "switches", "tiebreaker", "tiebreaker_node", "whole_tiers",
+    "services", "storage_network", "storages", "switch_hand", "switches", "tiebreaker", "tiebreaker_node",
+    "whole_tiers",
 )  # fmt: skip
 """The arguments of the marker ``needs``."""
 
@@ -181,6 +182,8 @@ def _missing(item: pytest.Item, needs: dict[str, Any], inventory: InventoryFile)
             return "the inventory does not ask for live restores (backup.restore.live)"
     if needs.get("whole_tiers") and not whole_tiers(inventory):
         return "the inventory names no tier to restore completely (backup.restore.whole_tiers)"
+    if needs.get("storage_network") and inventory.model.ceph is None and not inventory.model.storages:
+        return "the inventory has neither a ceph nor a storages block"
     for block in ("ceph", "backup", "quorum_device", "replication", "services", "storages"):
         if needs.get(block) and getattr(inventory.model, block) in (None, {}):
             return f"the inventory has no {block} block"

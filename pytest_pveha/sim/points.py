@@ -138,7 +138,13 @@ ANSWERS: dict[str, Point] = {
     "address_in_hosts": _point("the address at which the node finds a node's name", "node", "other"),
     "host_key_known": _point("whether the node knows the other one's SSH host key", "node", "other"),
     "large_packets_arrive": _point("whether packets of full size get from the node to the other one", "node", "other"),
+    "kernel_module": _point("whether the node has that kernel module", "node", "module"),
+    "ingress_qdisc": _point("ingress if the node's interface has such a qdisc; empty: none", "node", "interface"),
+    "filters_reached": _point("whether packets get as far as the tc filters that a run adds on the node", "node"),
+    "throughput": _point("Mbit/s that the node can send over that NIC", "node", "nic"),
+    "queue_ms": _point("milliseconds that corosync's packets wait in a full NIC of the node", "node"),
     # membership
+    "token_wait_ms": _point("milliseconds since the node's corosync last had the token", "node"),
     "quorate": _point("whether the node has quorum", "node"),
     "corosync_link_up": _point("whether two nodes hear each other on a corosync link", "node", "other", "link"),
     "corosync_card": _point("the network card or bond that a corosync link goes over", "node", "link"),

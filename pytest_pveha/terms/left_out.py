@@ -34,6 +34,9 @@ ONLY_LOOKS: Final = _reason(
     "it only looks, and was not selected; -m 'destructive or readiness' takes it too",
     "Run with -m 'destructive or readiness'",
 )
+NOT_GRANTED: Final = _reason(
+    "not-granted", "the consent doesn't grant {kind}", "Have it granted, and add it to consent.faults"
+)
 UNPROVABLE: Final = _reason(
     "lacks-redundancy", "{why}", "Add that redundancy and describe it in the inventory, or waive the test"
 )

@@ -71,6 +71,18 @@ def test_link_loss(nodes, faults, in_force):
     in_force(faults.link_loss(nodes, 0, at_most=LIMIT))
 
 
+@breaks("slow-network", blast="nothing")
+def test_slow_network(nodes, faults, in_force):
+    """A corosync link is slow on all nodes."""
+    in_force(faults.slow_link(nodes, at_most=LIMIT))
+
+
+@breaks("saturation", blast="the network's bandwidth")
+def test_saturation(faults, in_force):
+    """The migration network is full."""
+    in_force(faults.saturation("migration"))
+
+
 @breaks("bond-member-loss", blast="nothing")
 @pytest.mark.roles("other")
 def test_bond_member_loss(victim, bond_members, faults, in_force):

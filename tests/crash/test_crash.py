@@ -28,6 +28,7 @@ from whole_run import ROOT, Place
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import EvidenceError
+from pytest_pveha.faults import shaping
 from pytest_pveha.faults.catalogue import FAULTS
 from pytest_pveha.faults.safety.dead_man import STORE
 from pytest_pveha.handles.cluster_lease import lease_holder
@@ -258,6 +259,8 @@ def left_on(observer: Observer) -> list[str]:
         found += [f"{node.name}: {unit}" for unit in node.units.listed("pveha-*", deadline)]
         tables = node.command(deadline, "nft", "list", "tables").splitlines()
         found += [f"{node.name}: {table}" for table in tables if "pveha" in table]
+        found += [f"{node.name}: {device}" for device in shaping.devices(node, deadline)]
+        found += [f"{node.name}: a stream"] * ("# pveha-" in node.command(deadline, "ps", "-eww", "-o", "args="))
     holder = lease_holder(site.nodes, site.clock)
     return [*found, *([f"the lease of {holder}"] if holder is not None else [])]
 

@@ -458,6 +458,8 @@ ISOLATED = "tests/unit/faults/test_isolation.py"
 BOND = "tests/unit/faults/test_bonds.py"
 CEPH = "tests/unit/faults/test_ceph.py::test_what_could_go_wrong_is_not_begun"
 ELSEWHERE = {
+    "slow_network.py:_refuse": "tests/sim/test_slow_networks.py::test_a_slow_network_is_refused",
+    "saturation.py:_refuse": "tests/sim/test_slow_networks.py::test_a_full_network_is_refused",
     **dict.fromkeys(
         (
             "ceph.py: does not run; there is nothing to break",

@@ -163,6 +163,12 @@ class Variant:
         votes = count + (0 if device is None else count - 1 if device.get("algorithm") == "lms" else 1)
         if count < 3 or votes - 2 <= votes // 2:  # two lost leave no quorum
             absent |= {*TWO_LOST, BESIDE_WORK}
+        if self.simulator.get("links", 1) < 2:
+            absent.add("quorum/test_slow_network.py::test_slow_and_lossy_link")
+        if "feeds" not in self.blocks:
+            absent.add("quorum/test_slow_network.py::test_slow_links_between_rooms")
+        if not {"ceph", "storages"} & self.blocks.keys():
+            absent.add("quorum/test_saturation.py::test_saturated_storage_networks")
         if count < 4:  # the token goes from each node to each other one
             absent.add("quorum/test_pair_cut.py::test_cut_that_the_token_does_not_need")
         if count < 3:  # a side of such a cut would be no minority

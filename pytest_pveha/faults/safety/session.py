@@ -141,9 +141,10 @@ class Session:
             # a look may take ten seconds: a trial that it makes longer is over right after it
             self._sentinel.begin(name, fault.reach, at_most + grace if trial else at_most)
             self._watch()
-            _inject(fault, name, observer)
-            _confirm(fault, name, observer, min(EFFECT, at_most))
-            yield
+            with fault.watching(observer):
+                _inject(fault, name, observer)
+                _confirm(fault, name, observer, min(EFFECT, at_most))
+                yield
         except BaseException as error:  # pytest.fail and Ctrl-C are no Exceptions
             body = error
             raise

@@ -15,6 +15,7 @@ from pytest_pveha.judge.measures.process_overlaps import *
 from pytest_pveha.judge.measures.quorum import *
 from pytest_pveha.judge.measures.resets import *
 from pytest_pveha.judge.measures.restores import *
+from pytest_pveha.judge.measures.ring_margin import *
 from pytest_pveha.judge.measures.room_latency import *
 from pytest_pveha.judge.measures.services import *
 from pytest_pveha.judge.measures.shutdown_policy import *

@@ -14,6 +14,7 @@ from pytest_pveha.sim.servers.links import FOLDER, bonding
 from pytest_pveha.sim.servers.storage_facts import TYPES, configured
 from pytest_pveha.sim.world.model import Node
 from pytest_pveha.sim.world.pbs import KEY
+from pytest_pveha.sim.world.traffic import SPEED
 
 _WATCHDOG = "/sys/class/watchdog/watchdog0/"
 _HUGE_PAGES = "/sys/kernel/mm/hugepages/hugepages"
@@ -72,6 +73,8 @@ def _written(facts: Facts, path: str) -> str | None:
         return None if status is None else json.dumps(status)
     if (text := mounts.content(facts, path)) is not None:
         return text
+    if re.fullmatch(r"/sys/class/net/[^/]+/speed", path):
+        return f"{SPEED}\n"
     if path.startswith(FOLDER):
         return bonding(facts, path)
     if match := re.fullmatch(r"/(?:var/)?run/qemu-server/(\d+)\.pid", path):

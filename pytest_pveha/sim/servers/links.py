@@ -99,6 +99,14 @@ def link_to(facts: Facts, address: str) -> str:
     return "vmbr0"
 
 
+def nic_below(facts: Facts, name: str) -> str:
+    """Return the NIC over which a bridge, VLAN or bond sends."""
+    rows = [row for row in links_with_addresses(facts) if "UP" in row["flags"]]
+    below = [row["link"] for row in rows if row["ifname"] == name and "link" in row]
+    below += [row["ifname"] for row in rows if row.get("master") == name]
+    return nic_below(facts, below[0]) if below else name
+
+
 def bonding(facts: Facts, path: str) -> str | None:
     """Return the kernel's file about a bond; None if there is no such bond."""
     named = next((bond for bond in facts.world.bonds.specs if path == f"{FOLDER}{bond.name}"), None)

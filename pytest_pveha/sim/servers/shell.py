@@ -32,6 +32,8 @@ _SHELLS = frozenset({"sh", "bash", "/bin/sh", "/bin/bash", "/usr/bin/sh", "/usr/
 _SILENT_OPTIONS_OF_SUDO = frozenset({"-n", "-H", "-E", "-S", "--"})
 _DEEPEST = 8
 NOWHERE = "/dev/null"
+_DEVICES = (NOWHERE, "/dev/zero")
+"""As input both are empty here."""
 _NETWORK = ("/dev/tcp/", "/dev/udp/")
 """Bash opens a connection for these (bash(1), REDIRECTION)."""
 STDIN = "/dev/stdin"
@@ -162,7 +164,7 @@ class Process:
                 return Result(127, err=f"bash: line 1: {redirection.target}: connections are not played here\n")
             try:
                 if redirection.stream == 0:
-                    stdin = Stdin("" if redirection.target == NOWHERE else self._read(redirection.target))
+                    stdin = Stdin("" if redirection.target in _DEVICES else self._read(redirection.target))
                 else:
                     yield from self._open(redirection)
                     targets[redirection.stream] = redirection.target

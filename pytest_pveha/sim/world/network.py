@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
+from pytest_pveha.sim.world.traffic import Traffic
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.world.bonds import Bonds
@@ -120,6 +121,7 @@ class Network:
         self.device_up = bool(world.spec.qdevice)
         """Whether the quorum device's machine runs."""
         self._tables: dict[str, dict[str, Table]] = {name: {} for name in world.nodes}
+        self.traffic = Traffic(world, self)
 
     @staticmethod
     def address(node: Node, link: int = 0) -> str:
@@ -168,6 +170,7 @@ class Network:
     def forget(self, node: Node) -> None:
         """Remove the filters of a dead node."""
         self._tables[node.name].clear()
+        self.traffic.forget(node)
 
     def count(self, node: Node, rule: Rule) -> int:
         """Return how many packets the rule has counted: corosync keeps looking for nodes that it misses."""
@@ -220,6 +223,7 @@ class Network:
             return False
         port = COROSYNC_PORT + link
         heard = self.hears(one, other, "udp", port, port, link) and self.hears(other, one, "udp", port, port, link)
+        heard = heard and not self.traffic.cuts(one, other, link)
         return self._world.points.ask("corosync_link_up", heard, one, other, link)
 
     def carried(self, link: int) -> bool:

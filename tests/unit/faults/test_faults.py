@@ -31,7 +31,9 @@ from pytest_pveha.faults.pulled_cords import CordPulled
 from pytest_pveha.faults.rooms import FeedCut, RoomCut, RoomPowerCut, SwitchLoss
 from pytest_pveha.faults.safety.dead_man import Armed, DeadMen
 from pytest_pveha.faults.safety.session import _arm, _tell_how_few
+from pytest_pveha.faults.saturation import Saturation
 from pytest_pveha.faults.shutdown import CleanPowerOff, CleanReboot
+from pytest_pveha.faults.slow_network import SlowNetwork
 from pytest_pveha.faults.storage import StorageCut
 from pytest_pveha.faults.switches import SwitchPulled
 from pytest_pveha.faults.verbs import verb
@@ -54,6 +56,14 @@ SAMPLES: tuple[Fault, ...] = (
     ServiceStopped("n1", "corosync", 812),
     LinkLoss("pveha-0a1b2c3d-link-loss-1", ("n1",), 1, (("n1", "10.1.0.1"), ("n2", "fd01::2"))),
     BondMemberLoss("n1", "bond0", "eno1"),
+    SlowNetwork(
+        "pveha-0a1b2c3d-slow-network-1", ("n1",), (("n1", "n2", 0),),
+        (("n1", (("eno1", 5405, True, (("10.0.0.2", 5405),)),)),), (("n1", 1), ("n2", 2)), (3000, 750, 1500), 20.0,
+    ),
+    Saturation(
+        "pveha-0a1b2c3d-saturation-1", ("n1",), "migration", (("n1", "n2", "10.0.0.2", True, (("eno1", 1000.0),)),),
+        (("n1", 1), ("n2", 2)), (3000, 750, 1500), 40.0,
+    ),
     QdeviceLoss("pveha-0a1b2c3d-qdevice-loss-1", ("n1", "n2"), "10.0.9.9", 5403),
     KernelCrash("pveha-0a1b2c3d-crash-1", "n1", returns=True),
     DaemonKilled("pveha-0a1b2c3d-crash-1", "n1", "watchdog-mux", 640, "5f76b90a"),

@@ -247,7 +247,7 @@ def test_the_answers_come_from_the_journal_alone() -> None:
     """The verdict of a journal has an answer to every question, and to one whose test is in it a better one."""
     verdict = judge(chained(accepted_run()))
     rows = {row.id: row for row in verdict.requirements}
-    assert list(rows) == [one.id for one in REQUIREMENTS]
+    assert list(rows) == [one.id for one in REQUIREMENTS if not one.newer]
     assert rows["hard-failure"].tests == ((TEST, "accepted"),)
     assert rows["hard-failure"].verdict == "not proven"  # a crash and a hang were not in it
     assert rows["watchdog"].tests == ()

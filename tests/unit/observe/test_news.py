@@ -207,7 +207,8 @@ def test_what_was_lost_on_a_dead_link_is_sent_again(kind: str) -> None:
     """A burst of it is no harm where a link, or what carries it, is taken away and the ring goes on; else it is."""
     burst = [line(*LINES["retransmits"])] * 59
     harm = unexpected("n2", burst, made_by(kind, ["n1"], majority=True))
-    assert bool(harm) is (kind not in {"link-loss", "switch-loss", "switch-pulled", "feed-cut"})
+    goes_on = {"link-loss", "switch-loss", "switch-pulled", "feed-cut", "slow-network", "saturation"}
+    assert bool(harm) is (kind not in goes_on)
 
 
 def test_a_round_is_as_slow_as_the_membership_changes() -> None:

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 
 from pytest_pveha.sim.servers.commands.guest_processes import processes_here
 from pytest_pveha.sim.servers.commands.registry import command
+from pytest_pveha.sim.servers.commands.traffic import ip_link
 from pytest_pveha.sim.servers.facts import Facts
 from pytest_pveha.sim.servers.generated_files import ROUTER
 from pytest_pveha.sim.servers.links import link_to, links, links_with_addresses
@@ -26,6 +27,8 @@ _LINK = re.compile(
 @command("ip")
 def _ip(call: Invocation) -> Result:
     facts, words = call.facts, [arg for arg in call.args if arg not in ("-o", "-oneline")]
+    if (result := ip_link(facts, words)) is not None:
+        return result
     family = words[1] if words[:1] == ["-f"] else ""
     match words[2:] if family else words:
         case ["neigh", "show", "to", address]:

@@ -20,6 +20,8 @@ _SMALL = 1400
 """Bytes of a packet that passes any network."""
 _FOR_GOOD = 7200.0
 """Seconds for which TCP repeats unacknowledged data (ssh(1), ServerAliveInterval being 0)."""
+_TOKEN_HELD = 200.0
+"""Milliseconds since a calm ring's token last came."""
 _DAYS = 86400 * 5
 _PINGS_A_SECOND = 1.28
 """knet pings once in a quarter of the token timeout."""
@@ -54,8 +56,8 @@ def _ssh(call: Invocation) -> Result:
     host, world = next((arg.partition("@")[2] for arg in call.args if "@" in arg), ""), call.facts.world
     if call.args[-2:] != ["wc", "-c"] and call.args[-1:] != ["hostname"]:
         return Result(255, err="ssh: only hostname and wc -c are played\n")
-    node = world.network.node_at(host)
-    if node is None or not world.network.echoed(call.facts.node, host):
+    node = _answering(call.facts, host)
+    if node is None:
         return Result(255, err=f"ssh: connect to host {host} port 22: Connection timed out\n", wait=5.0)
     if not world.points.ask("host_key_known", True, call.facts.node, node):
         return Result(255, err="Host key verification failed.\n")
@@ -65,6 +67,16 @@ def _ssh(call: Invocation) -> Result:
     if sent > _SMALL and not world.points.ask("large_packets_arrive", True, call.facts.node, node):
         return Result(wait=_FOR_GOOD)
     return Result(out=f"{sent}\n")
+
+
+def _answering(facts: Facts, host: str) -> Node | None:
+    """Return the node that answers at that address of a corosync link, of Ceph or of its management network."""
+    world, network = facts.world, facts.world.network
+    if (node := network.node_at(host)) is not None:
+        return node if network.echoed(facts.node, host) else None
+    if world.ceph is not None and (holder := world.ceph.network.holder(host)):
+        return world.nodes[holder] if world.ceph.network.echoed(facts.node.name, host) else None
+    return next((node for node in world.nodes.values() if node.running and network.management(node) == host), None)
 
 
 def _told(host: str, size: int, times: list[float | None], interval: float, patience: float) -> Result:
@@ -114,14 +126,22 @@ def _totem(facts: Facts) -> Iterator[tuple[str, int]]:
     ring, world = facts.world.corosync, facts.world
     slow = world.points.ask("token_factor", 1, facts.node)
     yield "consensus", round(ring.consensus * 1000 * slow)
+    for link in range(world.spec.links):
+        yield f"interface.{link}.knet_ping_interval", int(ring.token * 1000 * slow / 4)
+        yield f"interface.{link}.knet_ping_timeout", int(ring.token * 1000 * slow / 2)
     yield "token", round(ring.token * 1000 * slow)
 
 
 def _stats(facts: Facts) -> Iterator[tuple[str, str, int]]:
+    facts.world.network.traffic.settle()
     for node in sorted(facts.world.nodes.values(), key=lambda node: node.nodeid):
         for link in range(facts.world.spec.links):
             for name, kind, value in _link(facts, node, link):
                 yield f"stats.knet.node{node.nodeid}.link{link}.{name}", kind, value
+    yield "stats.srp.mcast_retx", "u64", 0
+    yield "stats.srp.operational_token_lost", "u64", 0
+    wait = facts.world.points.ask("token_wait_ms", _TOKEN_HELD, facts.node)
+    yield "stats.srp.time_since_token_last_received", "u64", round(wait)
 
 
 def _link(facts: Facts, other: Node, link: int) -> Iterator[tuple[str, str, int]]:
@@ -131,12 +151,17 @@ def _link(facts: Facts, other: Node, link: int) -> Iterator[tuple[str, str, int]
     paths, rooms = facts.world.paths, (facts.node.spec.room, other.spec.room)
     mean, worst = (0, 0) if own else (round(1000 * paths.mean(*rooms)), round(1000 * paths.worst(*rooms)))
     least = 0 if own else round(1000 * (paths.way(*rooms).delay_ms + paths.way(*rooms[::-1]).delay_ms))
+    traffic = facts.world.network.traffic
+    mean += round(1000 * traffic.raised(facts.node, other, link))
+    used = up and not any(facts.world.corosync.calls_up(facts.node, other, better) for better in range(link))
     yield "connected", "u8", int(up)
     yield "down_count", "u32", 0
     yield "enabled", "u8", 1
     yield "latency_ave", "u32", mean
-    yield "latency_max", "u32", worst
+    yield "latency_max", "u32", max(worst, mean)
     yield "latency_min", "u32", least
     yield "latency_samples", "u32", 0 if own else min(2048, round((_DAYS + facts.uptime()) * _PINGS_A_SECOND))
     yield "mtu", "u32", 1397
+    yield "rx_pong_packets", "u64", traffic.pongs() if up and not own else 0
+    yield "tx_data_packets", "u64", 20 * traffic.pongs() if used else 0
     yield "up_count", "u32", 0 if own else 1

@@ -57,7 +57,8 @@ def _processes(facts: Facts) -> list[tuple[int, float, str]]:
             if guest.kind == "ct" and age < guest.spec.boot_seconds and not process.answering:
                 # lxc-start clones itself to set the container up, and the clone has its command line until it runs init
                 processes.append((process.pid + _CLONE, min(age, 1.0), _guest_line(guest, process)))
-    return sorted(processes)
+    streams = facts.world.network.traffic.kernels[facts.node.name].streams
+    return sorted([*processes, *((stream.pid, 0.0, stream.line) for stream in streams)])
 
 
 def _guest_line(guest: Guest, process: GuestProcess) -> str:

@@ -1,0 +1,142 @@
+"""Record corosync's latency and token while a fault strains its network, and end the fault when the margin shrinks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import replace
+
+from pytest_pveha.clock import SECOND
+from pytest_pveha.errors import SiteError, StopAsked
+from pytest_pveha.faults.safety.sentinel import harm_seen
+from pytest_pveha.handles.ring_stats import TOKEN_WARNING, Stats, Timeouts, stats
+from pytest_pveha.observe.observer import Observer, View
+from pytest_pveha.passes import one_pass
+from pytest_pveha.record.kinds import RingLine
+from pytest_pveha.terms.finding import Finding, define
+
+EVERY = round(1.5 * SECOND)
+"""Nanoseconds between two readings. Corosync renews its figure for the token no oftener."""
+
+PATIENCE = 4.0
+"""Seconds for a node's answer."""
+
+_OWN_NETWORK = (
+    "Give corosync a NIC and a switch without storage or migration traffic, and give that link the highest "
+    "`knet_link_priority`"
+)
+LINK_SLOW = define(
+    "corosync-margin-shrank",
+    "corosync's round trip from {subject} to {peer} rose to {milliseconds:.0f} ms, halfway to losing link {link}",
+    _OWN_NETWORK,
+    ends_test=True,
+)
+NO_LINK = define(
+    "corosync-links-lost",
+    "corosync on {subject} lost all links to {peer}, although the network was only slow or full",
+    _OWN_NETWORK,
+    ends_test=True,
+)
+TOKEN_LATE = define(
+    "corosync-token-at-risk",
+    "corosync on {subject} lost or nearly lost its token, although the network was only slow or full",
+    "Run “journalctl -u corosync” on {subject}, and look for other traffic on corosync's links and for a lack of CPU",
+    ends_test=True,
+)
+
+
+class RingGuard:
+    """Reads every node's counters whenever the run looks at the site, and writes a ``ring`` line for each.
+
+    Args:
+        ids: each node's corosync id.
+        stops: whether the fault is meant to be tolerated, and so must end if it isn't.
+    """
+
+    def __init__(self, observer: Observer, ids: Mapping[str, int], timeouts: Timeouts, *, stops: bool) -> None:
+        self._observer = observer
+        self._names = {number: name for name, number in ids.items()}
+        self._timeouts = timeouts
+        self._stops = stops
+        self._last: dict[str, Stats] = {}
+        self._silent: set[str] = set()
+        self._due = 0
+
+    @contextmanager
+    def watching(self) -> Iterator[None]:
+        """While open, any look at the site may raise what ``read`` raises."""
+        self._last = {name: now for name, now in self._ask().items() if isinstance(now, Stats)}
+        self._observer.add_listener(self._look)
+        try:
+            yield
+        finally:
+            self._observer.remove_listener(self._look)
+        self.read()
+
+    def _look(self, view: View) -> None:
+        if self._observer.site.clock.now().mono >= self._due:
+            self.read()
+
+    def read(self) -> None:
+        """Write what happened on each node since the last reading.
+
+        Raises:
+            HarmSeen: corosync's margin has shrunk.
+            StopAsked: a node didn't answer twice in a row, so nobody would see that.
+        """
+        findings: list[Finding] = []
+        silent = {}
+        for name, now in self._ask().items():
+            if isinstance(now, SiteError):
+                silent[name] = now
+                continue
+            before, self._last[name] = self._last.get(name), now
+            if before is not None:
+                line = self._line(name, before, now)
+                line.write_to(self._observer.write)
+                findings += self._dangers(line, now)
+        blind, self._silent = sorted(self._silent & silent.keys()), set(silent)
+        if self._stops and findings:
+            raise harm_seen(*findings)
+        if self._stops and blind:
+            raise StopAsked(f"stopped: corosync's margin can't be watched ({silent[blind[0]]}); the fault is undone")
+
+    def _ask(self) -> dict[str, Stats | SiteError]:
+        site = self._observer.site
+        self._due = site.clock.now().mono + EVERY
+        with one_pass(site.clock):  # so that all nodes are asked at the same time
+            return site.nodes.tried(lambda node: stats(node, site.clock.deadline(PATIENCE)))
+
+    def _line(self, name: str, before: Stats, now: Stats) -> RingLine:
+        """Return the node's line. Only links that corosync used count: a spare one may share its NIC."""
+        line = RingLine(
+            name,
+            self._timeouts.token,
+            now.token_wait,
+            max(0, now.tokens_lost - before.tokens_lost),
+            max(0, now.retransmits - before.retransmits),
+        )
+        used = [
+            (bounds, self._names[peer], number)
+            for (peer, number), link in now.links.items()
+            if self._names.get(peer, name) != name
+            and (old := before.links.get((peer, number)))
+            and link.data > old.data
+            and (bounds := link.round_trip_since(old))
+        ]
+        if not used:
+            return line
+        (least, most), other, number = max(used)
+        return replace(line, peer=other, link=number, least=round(least, 3), most=round(most, 3))
+
+    def _dangers(self, line: RingLine, now: Stats) -> Iterator[Finding]:
+        if line.tokens_lost or line.token_wait > TOKEN_WARNING * line.token:
+            waited = f"it had waited {line.token_wait:.0f} ms of {line.token:.0f}"
+            yield TOKEN_LATE(line.node, "the token timed out" if line.tokens_lost else waited)
+        if line.least is not None and line.least > self._timeouts.round_trip:
+            timeout = f"the token timeout is {line.token:.0f} ms"
+            yield LINK_SLOW(line.node, timeout, peer=line.peer, milliseconds=line.least, link=line.link)
+        reached = {peer for (peer, _), link in now.links.items() if link.connected}
+        for peer, name in self._names.items():
+            if name != line.node and peer not in reached:
+                yield NO_LINK(line.node, peer=name)

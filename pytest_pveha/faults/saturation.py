@@ -1,0 +1,276 @@
+"""Fill the migration network or the storage networks for some seconds.
+
+Each node sends zeros to the next one over SSH, as a migration sends a guest's memory. So nothing new listens on a node,
+only the cluster's own keys are accepted, and TCP shares the link with the guests' storage traffic.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import NoReturn
+
+from pytest_pveha.clock import READ, SECOND
+from pytest_pveha.errors import PreflightRefused, SiteError, UsageError
+from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, Reach, Undo
+from pytest_pveha.faults.network import SOON, everybody
+from pytest_pveha.faults.safety.ring_guard import RingGuard
+from pytest_pveha.faults.slow_network import STRAINED
+from pytest_pveha.faults.verbs import Broken, Faults, verb
+from pytest_pveha.handles import corosync, migration, nic_load, ring_stats, services
+from pytest_pveha.handles.ceph import shell
+from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.ring_cards import Wiring, link_to, wiring
+from pytest_pveha.handles.ring_stats import Timeouts
+from pytest_pveha.handles.shell import ShellLine, all_of, detached, quote, whatever_comes
+from pytest_pveha.handles.shell_reading import whatever_printed
+from pytest_pveha.handles.storages import HOLDS_GUESTS, ISCSI
+from pytest_pveha.observe.answer import Answer, no, yes
+from pytest_pveha.observe.ceph_map import ASK, told_by
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.passes import one_pass
+from pytest_pveha.record.kinds import NicLoad
+
+MIGRATION, STORAGE = "migration", "storage"
+
+FULL = 80.0
+"""Per cent of its speed that a NIC must send, on average from the start of the load to its end."""
+
+FLOWS = 1.0
+"""Per cent of its speed from which the load is seen to flow."""
+
+STREAM = 2500.0
+"""Mbit/s that one SSH connection is counted on to send."""
+
+STREAMS = (2, 8)
+"""The fewest and the most connections to one address. sshd drops logins beyond ten at a time (MaxStartups)."""
+
+Stream = tuple[str, str, str, bool, tuple[tuple[str, float], ...]]
+"""A node, the node that it sends to, that one's address, whether it is ``known_by_file``, and the sender's NICs on the
+way, each with its Mbit/s."""
+
+Counters = dict[str, tuple[int, dict[str, int]]]
+"""Node → when it was asked (mono ns), and the bytes that each of its links had sent."""
+
+
+@dataclass(frozen=True, slots=True)
+class Saturation(Fault):
+    """Fill a network from every node at once.
+
+    Blast radius: guests' disks and migrations are slower; if corosync shares the network, all nodes may lose quorum.
+    Each stream ends by itself before any watchdog could expire. Undo: end the streams.
+    """
+
+    kind = "saturation"
+    is_fleeting = True
+    family = "saturation"
+    spares_guests = True
+    danger = Danger.NETWORK
+    undo = "nothing: the load ends by itself within a minute. Sooner, on every node: pkill -f 'ssh .*# TAG$'"
+    takes = 60.0
+    news = STRAINED
+    hits = "nodes"
+
+    tag: str
+    nodes: tuple[str, ...]
+    network: str
+    """``migration`` or ``storage``."""
+    streams: tuple[Stream, ...]
+    ids: tuple[tuple[str, int], ...]
+    """The corosync id of every node of the cluster."""
+    timeouts: tuple[float, float, float]
+    """The fields of ``Timeouts``."""
+    seconds: float
+    """After which each stream ends by itself."""
+
+    @property
+    def reach(self) -> Reach:
+        """No node is meant to be lost, but the interlock must find that the worst case resets none."""
+        return Reach(frozenset(), act=Act(undone_by=self.seconds))
+
+    def preflight(self, observer: Observer) -> None:
+        for name, peer, address, by_file, nics in self.streams:
+            if not any(speed for _, speed in nics):
+                _refuse(
+                    self.network,
+                    f"{name} doesn't report the speed of its NIC to {address}, as with virtio or Open vSwitch, so "
+                    f"nobody could tell when it is full",
+                )
+            with _refusing(self.network):
+                why = migration.refusals(observer.site.nodes[name], {peer: (address, by_file)})[peer]
+            if why:
+                _refuse(self.network, f"{name} can't log in to {peer} at {address} ({why}); allow SSH on that network")
+
+    def dead_man(self, observer: Observer, kept: str) -> DeadMan:
+        """Let every node end its streams, in case they started late."""
+        return DeadMan.on_every(*(Undo(name, (self._ending,)) for name in self.nodes))
+
+    @contextmanager
+    def watching(self, observer: Observer) -> Iterator[None]:
+        """Watch corosync's margin. At the end, record the throughput, and raise PreflightRefused if it was too low."""
+        with RingGuard(observer, dict(self.ids), Timeouts(*self.timeouts), stops=True).watching():
+            before = self._counters(observer)
+            yield
+            loads = self._loads(before, self._counters(observer))
+        for load in loads:
+            load.write_to(observer.write)
+        if (least := min(loads, key=lambda load: load.share)).share < FULL:
+            _refuse(
+                self.network,
+                f"{_in_words(least)}, so nothing is proven about a full network; look for a slower link on the way, or "
+                f"for CPUs that can't encrypt that fast",
+            )
+
+    def inject(self, observer: Observer) -> None:
+        site, limit = observer.site, ("timeout", str(math.floor(self.seconds)))
+        lines: dict[str, list[ShellLine]] = {}
+        for name, peer, address, by_file, nics in self.streams:
+            login = migration.ssh_to(peer, address, "Compression=no", "ControlPath=none", by_file=by_file)
+            line = detached(quote(*limit, "nice", *login, *limit, "wc", "-c", "#", self.tag), "/dev/zero")
+            wanted = math.ceil(max(speed for _, speed in nics) / STREAM)
+            lines.setdefault(name, []).extend([line] * min(max(wanted, STREAMS[0]), STREAMS[1]))
+        for name, own in lines.items():
+            site.nodes[name].act(site.clock.deadline(READ), "sh", "-c", all_of(*own))
+
+    def took_effect(self, observer: Observer) -> Answer:
+        """Whether every node's NICs count the load. Whether it filled them shows at the end."""
+        before = self._counters(observer)
+        observer.site.clock.sleep(1.0)
+        observer.look()
+        least = min(self._loads(before, self._counters(observer)), key=lambda load: load.share)
+        return (yes if least.share >= FLOWS else no)(_in_words(least))
+
+    def heal(self, observer: Observer) -> None:
+        """Ask every node, even after one that doesn't answer. ``healed`` says what is left."""
+        site = observer.site
+        site.nodes.named(self.nodes).tried(lambda node: node.act(site.clock.deadline(READ), "sh", "-c", self._ending))
+
+    def healed(self, observer: Observer) -> Answer:
+        running = whatever_printed("pgrep", "-f", self._pattern)
+        for name in self.nodes:
+            if observer.site.nodes[name].ask(observer.site.clock.deadline(READ), running).strip():
+                return no(f"{name} still sends")
+        return yes("no node sends any more")
+
+    @property
+    def _pattern(self) -> str:
+        return f"ssh .*# {self.tag}$"
+
+    @property
+    def _ending(self) -> ShellLine:
+        return whatever_comes(quote("pkill", "-f", self._pattern))
+
+    def _counters(self, observer: Observer) -> Counters:
+        clock = observer.site.clock
+
+        def read(node: Node) -> tuple[int, dict[str, int]]:
+            asked, sent = clock.now().mono, nic_load.sent(node, clock.deadline(READ))
+            return (asked + clock.now().mono) // 2, sent
+
+        with one_pass(clock):  # so that all nodes are asked at the same time
+            return observer.site.nodes.named(self.nodes).each(read)
+
+    def _loads(self, before: Counters, now: Counters) -> list[NicLoad]:
+        """Return the fullest NIC of each stream. A bond may send all of it over one member."""
+        loads = []
+        for name, _, _, _, nics in self.streams:
+            (began, old), (ended, new) = before[name], now[name]
+            seconds = max(1, ended - began) / SECOND
+            lines = (
+                NicLoad(name, nic, speed, round(max(0, new.get(nic, 0) - old.get(nic, 0)) * 8 / 1e6 / seconds, 1))
+                for nic, speed in nics
+                if speed
+            )
+            loads.append(max(lines, key=lambda load: load.share))
+        return loads
+
+
+def _in_words(load: NicLoad) -> str:
+    return f"{load.node} sent {load.sent:.0f} of {load.speed:.0f} Mbit/s over {load.nic}"
+
+
+@verb
+def saturation(faults: Faults, network: str) -> Broken:
+    """Keep the ``migration`` network, or all ``storage`` networks, full.
+
+    The load ends by itself before a watchdog could expire, so hold it no longer than ``ring.harmless_cut()``.
+    """
+    if network not in (MIGRATION, STORAGE):
+        raise UsageError(f"network={network!r}: expected {MIGRATION!r} or {STORAGE!r}")
+    run, site = faults.run, faults.run.site
+    nodes = everybody(run, "a full network")
+    with _refusing(network), one_pass(site.clock):
+        wired = nodes.each(wiring)
+        networks = [_migration(run.observer)] if network == MIGRATION else _storages(run.observer, wired)
+        streams = _streams(nodes, networks, wired)
+        timeouts = ring_stats.timeouts(next(iter(nodes)), site.clock.deadline(READ))
+    if not streams:
+        _refuse(network, "no two nodes have an address in it")
+    senders = tuple(dict.fromkeys(stream[0] for stream in streams))
+    ids, seconds = tuple(site.cluster.node_ids().items()), corosync.ring(site.cluster).undone_by
+    times = timeouts.token, timeouts.ping_interval, timeouts.ping_timeout
+    return run.break_with(
+        lambda tag: Saturation(tag, senders, network, streams, ids, times, seconds),
+        Saturation.kind,
+        nodes.names,
+        seconds - SOON,
+        dies=False,
+        grace=SOON,
+    )
+
+
+def _migration(observer: Observer) -> dict[str, str]:
+    """Return each node's address in the migration network."""
+    site = observer.site
+    if over := migration.network(site.cluster):
+        return site.nodes.each(lambda node: migration.address(node, over))
+    return site.cluster.addresses()
+
+
+def _storages(observer: Observer, wired: Mapping[str, Wiring]) -> list[dict[str, str]]:
+    """Return the nodes' addresses in each network of Ceph, and on the way to each server that has guests' disks."""
+    site, networks = observer.site, []
+    if site.has_ceph:
+        osds = told_by(observer, lambda node: shell.osd_map(node, site.clock.deadline(ASK))).osds.values()
+        for used in ({osd.public for osd in osds}, {osd.back for osd in osds}):
+            networks.append({name: min(own) for name in wired if (own := used & wired[name].addresses.keys())})
+    for storage in site.storages.defined().values():
+        if storage.server and (storage.content & HOLDS_GUESTS or storage.type == ISCSI):  # LVM may lie on a LUN
+            links = {
+                node.name: link_to(node, server)
+                for node in site.nodes
+                if storage.on(node.name)
+                for server in services.resolved(node, services.host_of(storage.server))[:1]
+            }
+            found = {name: [at for at, on in wired[name].addresses.items() if on == links[name]] for name in links}
+            networks.append({name: addresses[0] for name, addresses in found.items() if addresses})
+    return networks
+
+
+def _streams(nodes: Nodes, networks: list[dict[str, str]], wired: Mapping[str, Wiring]) -> tuple[Stream, ...]:
+    """Return a stream from each node to the next one in each network, but only one over the same NICs."""
+    by_file = nodes.each(migration.known_by_file)
+    streams: dict[tuple[str, frozenset[str]], Stream] = {}
+    for addresses in networks:
+        names = [name for name in nodes.names if name in addresses]
+        for name, peer in zip(names, [*names[1:], *names[:1]], strict=True):
+            if name != peer:
+                nics = nic_load.nics(wired[name], link_to(nodes[name], addresses[peer]))
+                speeds = tuple((nic, nic_load.speed(nodes[name], nic)) for nic in sorted(nics))
+                streams.setdefault((name, nics), (name, peer, addresses[peer], by_file[peer], speeds))
+    return tuple(streams.values())
+
+
+@contextmanager
+def _refusing(network: str) -> Iterator[None]:
+    try:
+        yield
+    except SiteError as error:
+        _refuse(network, str(error))
+
+
+def _refuse(network: str, why: str) -> NoReturn:
+    raise PreflightRefused(f"the {network} network can't be filled: {why}")

@@ -1,0 +1,340 @@
+"""Delay, jitter and loss for corosync's packets: on one link, to and from one node, or between rooms."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
+from dataclasses import dataclass
+from typing import NoReturn
+
+from pytest_pveha.clock import READ
+from pytest_pveha.errors import PreflightRefused, SiteError, UsageError
+from pytest_pveha.faults import shaping
+from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, QuorumLoss, Reach, Undo
+from pytest_pveha.faults.network import KNET, SOON, check_addresses, everybody, spare
+from pytest_pveha.faults.news import ISOLATED, LINK_LOST, News
+from pytest_pveha.faults.safety.dead_man import GRACE
+from pytest_pveha.faults.safety.ring_guard import RingGuard
+from pytest_pveha.faults.verbs import Broken, Faults, FaultScenario, verb
+from pytest_pveha.handles import corosync, ring_stats
+from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.ring_cards import link_to
+from pytest_pveha.handles.ring_stats import TICK, Stats, Timeouts
+from pytest_pveha.handles.shell import each_of
+from pytest_pveha.inventory import parse_duration
+from pytest_pveha.inventory.people import Consent
+from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.passes import one_pass
+
+TOLERATED_LOSS = 2.0
+"""Per cent that a link may lose if another one is up. Without another none is tolerated: by default knet's ping timeout
+is two intervals, so one lost ping may take the link down for seconds."""
+
+GENTLE = 0.25
+"""The share of the tolerated delay that a test gets if it names none. A fifth of that is jitter."""
+
+LONGEST = 60_000.0
+"""Milliseconds. A longer delay is a cut."""
+
+STRAINED = News(anywhere=LINK_LOST, most=100_000, any_nodes=True)
+"""Corosync asks again for every packet that is lost or overtaken."""
+
+Way = tuple[str, str, int]
+"""A node, the node that it sends to, and the link's number."""
+
+
+@dataclass(frozen=True, slots=True)
+class SlowNetwork(Fault):
+    """Delay and drop corosync's packets on some ways. All other traffic passes as usual.
+
+    Blast radius: nothing, within what corosync tolerates. Beyond that, one slow node can hold up the whole ring, so all
+    nodes may lose quorum; the nodes then undo it before any watchdog expires. Undo: remove our filters and our device;
+    a reboot does, too.
+    """
+
+    kind = "slow-network"
+    alert_topic = "link"
+    is_fleeting = True
+    family = "network"
+    spares_guests = True
+    danger = Danger.NETWORK
+    undo = (
+        "on every node: tc filter del dev INTERFACE egress pref PRIORITY, for each filter that `tc filter show dev "
+        "INTERFACE egress` lists with a device pveha…; then ip link del dev pveha…"
+    )
+    takes = 60.0
+    news = STRAINED
+    hits = "nodes"
+
+    tag: str
+    nodes: tuple[str, ...]
+    ways: tuple[Way, ...]
+    hooks: tuple[tuple[str, tuple[shaping.Hook, ...]], ...]
+    """Each sending node, with the places of its filters."""
+    ids: tuple[tuple[str, int], ...]
+    """The corosync id of every node of the cluster."""
+    timeouts: tuple[float, float, float]
+    """The fields of ``Timeouts``."""
+    delay: float
+    """Milliseconds in each direction."""
+    jitter: float = 0.0
+    """Milliseconds by which the delay varies, up and down."""
+    loss: float = 0.0
+    """Per cent in each direction."""
+    excess: str = ""
+    """Why corosync may not tolerate it; empty if it should."""
+    brief: float = 0.0
+    """With ``excess``: the seconds after which the nodes undo it."""
+
+    @property
+    def reach(self) -> Reach:
+        if not self.excess:
+            return Reach(frozenset(), costs_membership=False)
+        quorum = QuorumLoss(intended=True, splits=True)
+        return Reach(frozenset(dict(self.ids)), site_wide=True, quorum=quorum, act=Act(undone_by=self.brief))
+
+    def beyond(self, consent: Consent) -> str:
+        if self.excess and not consent.site_reset:
+            return f"consent.site_reset: is false, and {self.excess}; ask for less, or have site_reset granted"
+        return ""
+
+    def causes(self) -> News:
+        if not self.excess:
+            return self.news
+        anywhere = (*ISOLATED.on_victims, *ISOLATED.anywhere, "retransmits", "slow-round")
+        return News(anywhere=anywhere, most=STRAINED.most, any_nodes=True)
+
+    def preflight(self, observer: Observer) -> None:
+        site = observer.site
+        for name, _ in self.hooks:
+            with _refusing():
+                missing = shaping.missing_modules(site.nodes[name], site.clock.deadline(READ))
+                ours = shaping.devices(site.nodes[name], site.clock.deadline(READ))
+            if missing:
+                _refuse(f"the kernel of {name} lacks {', '.join(missing)}; boot a kernel of Proxmox VE that has them")
+            if ours:
+                _refuse(f"{name} has the device {ours[0]} of another fault; end that one, or type `pveha heal`")
+
+    def dead_man(self, observer: Observer, kept: str) -> DeadMan:
+        """Let every node remove its own filters and device."""
+        return DeadMan.on_every(*(Undo(name, shaping.undo_script(self.tag, at)) for name, at in self.hooks))
+
+    def watching(self, observer: Observer) -> AbstractContextManager[None]:
+        return RingGuard(observer, dict(self.ids), Timeouts(*self.timeouts), stops=not self.excess).watching()
+
+    def inject(self, observer: Observer) -> None:
+        site = observer.site
+        netem = ("delay", f"{self.delay:.3f}ms", f"{self.jitter:.3f}ms", "loss", f"{self.loss:.4f}%")
+        for name, at in self.hooks:
+            shaping.add(site.nodes[name], self.tag, at, netem, site.clock.deadline(READ))
+
+    def took_effect(self, observer: Observer) -> Answer:
+        """Whether corosync itself measures the delay on every way, and netem counts its packets.
+
+        A loss without a delay shows only when netem has dropped a packet.
+        """
+        site, ids = observer.site, dict(self.ids)
+        before = self._each(observer, lambda node: ring_stats.stats(node, site.clock.deadline(READ)))
+        site.clock.sleep(2 * (Timeouts(*self.timeouts).ping_interval + TICK) / 1000)
+        now = self._each(observer, lambda node: ring_stats.stats(node, site.clock.deadline(READ)))
+        observer.look()
+        counts = {name: shaping.counted(site.nodes[name], self.tag, site.clock.deadline(READ)) for name in now}
+        if idle := [name for name, counted in counts.items() if not any(counted)]:
+            return no(f"no packet of corosync has reached netem on {', '.join(idle)}")
+        passed, dropped = (sum(column) for column in zip(*counts.values(), strict=True))
+        if not self.delay and not dropped:
+            return no(f"netem has dropped none of {passed} packets")
+        seen = []
+        for name, peer, link in self.ways:
+            old, new = (reading[name].links.get((ids[peer], link)) for reading in (before, now))
+            bounds = new.round_trip_since(old) if old and new else None
+            if bounds is None and not self.excess:
+                return cant_tell(f"corosync on {name} got no answer from {peer} on link {link}")
+            # half of the least round trip: a ping that is counted between two keys of a reading distorts the mean
+            if bounds is not None and bounds[1] < self.delay - self.jitter:
+                return no(f"corosync on {name} measures only {bounds[1]:.1f} ms to {peer} on link {link}")
+            seen += [bounds[0]] if bounds else []
+        measured = f"round trips of {min(seen):.0f} to {max(seen):.0f} ms" if seen else "no answers to its pings"
+        return yes(f"corosync measures {measured}; netem has dropped {dropped} of {passed + dropped} packets")
+
+    def _each(self, observer: Observer, ask: Callable[[Node], Stats]) -> dict[str, Stats]:
+        with one_pass(observer.site.clock):  # so that all nodes are asked at the same time
+            return observer.site.nodes.named(dict(self.hooks)).each(ask)
+
+    def heal(self, observer: Observer) -> None:
+        """Ask every node, even after one that doesn't answer. ``healed`` says what is left."""
+        site, hooks = observer.site, dict(self.hooks)
+
+        def undo(node: Node) -> str:
+            return node.act(
+                site.clock.deadline(READ), "sh", "-c", each_of(*shaping.undo_script(self.tag, hooks[node.name]))
+            )
+
+        site.nodes.named(hooks).tried(undo)
+
+    def healed(self, observer: Observer) -> Answer:
+        for name, at in self.hooks:
+            if left := shaping.left(observer.site.nodes[name], self.tag, at, observer.site.clock.deadline(READ)):
+                return no(f"{name} still has {' and '.join(left)}")
+        return yes("no filter and no device of ours is left")
+
+
+@verb
+def slow_link(
+    faults: Faults,
+    nodes: Nodes,
+    link: int | None = None,
+    *,
+    delay: str | None = None,
+    jitter: str | None = None,
+    loss: float = 0.0,
+    at_most: str = "5 min",
+) -> Broken:
+    """Keep one corosync link of these nodes slow; by default the link that corosync prefers.
+
+    Args:
+        delay: in each direction, such as ``"20 ms"``; by default a quarter of what this site's corosync tolerates.
+        jitter: by how much the delay varies, up and down; by default a quarter of a default delay, otherwise none.
+        loss: per cent of the packets in each direction.
+    """
+    cluster = faults.run.site.cluster
+    numbers = list(cluster.links())
+    if link is not None and link not in numbers:
+        raise UsageError(f"corosync has no link {link}; it has {', '.join(map(str, numbers))}")
+    chosen = numbers[cluster.preferred_link()] if link is None else link
+
+    def is_slow(way: Way) -> bool:
+        return way[2] == chosen and (way[0] in nodes.names or way[1] in nodes.names)
+
+    return _slowed(faults.run, nodes, is_slow, delay, jitter, loss, at_most)
+
+
+@verb
+def slow_node(
+    faults: Faults,
+    node: Node,
+    *,
+    delay: str | None = None,
+    jitter: str | None = None,
+    loss: float = 0.0,
+    at_most: str = "5 min",
+) -> Broken:
+    """Keep all corosync links of that node slow. ``slow_link`` explains the arguments."""
+    return slow_room(faults, Nodes([node]), delay=delay, jitter=jitter, loss=loss, at_most=at_most)
+
+
+@verb
+def slow_room(
+    faults: Faults,
+    room: Nodes,
+    *,
+    delay: str | None = None,
+    jitter: str | None = None,
+    loss: float = 0.0,
+    at_most: str = "5 min",
+) -> Broken:
+    """Keep all corosync links between these nodes and the others slow. ``slow_link`` explains the arguments."""
+
+    def is_slow(way: Way) -> bool:
+        return (way[0] in room.names) != (way[1] in room.names)
+
+    return _slowed(faults.run, room, is_slow, delay, jitter, loss, at_most)
+
+
+def _slowed(
+    run: FaultScenario,
+    victims: Nodes,
+    is_slow: Callable[[Way], bool],
+    delay: str | None,
+    jitter: str | None,
+    loss: float,
+    at_most: str,
+) -> Broken:
+    site, nodes = run.site, everybody(run, "a slow network")
+    numbers, rings = list(site.cluster.links()), site.cluster.ring_addresses()
+    for name in nodes.names:
+        check_addresses(name, rings.get(name, ()))
+    addresses = {name: dict(zip(numbers, rings[name], strict=False)) for name in nodes.names}
+    every = [(name, peer, link) for name in nodes.names for peer in nodes.names for link in addresses[peer]]
+    ways = tuple(way for way in every if way[0] != way[1] and is_slow(way))
+    if not ways:
+        raise UsageError("no corosync link would be slowed; name some of the nodes, and not all of them as a room")
+    slowed, ids = {link for _, _, link in ways}, site.cluster.node_ids()
+
+    def hooks(node: Node) -> tuple[shaping.Hook, ...]:
+        flows = [(addresses[peer][link], KNET[0] + link) for name, peer, link in ways if name == node.name]
+        return shaping.hooks(node, [(link_to(node, flow[0]), flow) for flow in flows], site.clock.deadline(READ))
+
+    with _refusing(), one_pass(site.clock):
+        timeouts = ring_stats.timeouts(next(iter(nodes)), site.clock.deadline(READ))
+        values = impairment(timeouts.tolerated(len(ids)), delay, jitter, loss)
+        senders = nodes.named(name for name, _, _ in ways)
+        places = tuple(senders.each(hooks).items())
+        has_spare = bool(loss) and all(spare(links, slowed) for links in senders.each(corosync.links).values())
+    why = excess(timeouts.tolerated(len(ids)), *values, has_spare=has_spare)
+    brief = corosync.ring(site.cluster).undone_by if why else 0.0
+    seconds = min(parse_duration(at_most), brief - SOON) if why else parse_duration(at_most)
+    times = timeouts.token, timeouts.ping_interval, timeouts.ping_timeout
+    return run.break_with(
+        lambda tag: SlowNetwork(tag, victims.names, ways, places, tuple(ids.items()), times, *values, why, brief),
+        SlowNetwork.kind,
+        nodes.names if why else victims.names,
+        seconds,
+        dies=False,
+        grace=SOON if why else GRACE,
+    )
+
+
+def impairment(tolerated: float, delay: str | None, jitter: str | None, loss: float) -> tuple[float, float, float]:
+    """Return delay and jitter in ms, and the loss in per cent.
+
+    Raises:
+        UsageError: a value is impossible.
+        PreflightRefused: a default is wanted, and the site's timeouts leave no room for one.
+    """
+    if delay is None and GENTLE * tolerated < 1:
+        _refuse("corosync's ping timeout leaves no room for a delay; raise totem.token or knet_ping_timeout")
+    mean = 0.8 * GENTLE * tolerated if delay is None else _milliseconds("delay", delay)
+    spread = _milliseconds("jitter", jitter) if jitter is not None else mean / 4 if delay is None else 0.0
+    if isinstance(loss, bool) or not isinstance(loss, int | float) or not 0 <= loss <= 100:
+        raise UsageError(f"loss={loss!r}: expected per cent from 0 to 100, such as loss=0.5")
+    if spread > mean:
+        raise UsageError(f"jitter={jitter!r}: is more than the delay of {mean:g} ms; give a delay at least as long")
+    if not mean and not loss:
+        raise UsageError("neither a delay nor a loss is given, so nothing would be slow")
+    return round(mean, 3), round(spread, 3), float(loss)
+
+
+def _milliseconds(name: str, text: str) -> float:
+    try:
+        value = 1000 * parse_duration(text)
+    except ValueError as error:
+        raise UsageError(f"{name}: {error}") from None
+    if value > LONGEST:
+        raise UsageError(f"{name}={text!r}: is more than a minute; use faults.partition for a cut")
+    return value
+
+
+def excess(tolerated: float, delay: float, jitter: float, loss: float, *, has_spare: bool) -> str:
+    """Say why corosync may not tolerate these values; empty if it should."""
+    if delay + jitter > tolerated:
+        return f"a delay of up to {delay + jitter:g} ms may cost all nodes their quorum (tolerated: {tolerated:.0f} ms)"
+    if loss and not has_spare:
+        return "a loss of packets without another working corosync link may cost all nodes their quorum"
+    if loss > TOLERATED_LOSS:
+        return f"a loss of {loss:g} % may cost all nodes their quorum (tolerated: {TOLERATED_LOSS:g} %)"
+    return ""
+
+
+@contextmanager
+def _refusing() -> Iterator[None]:
+    try:
+        yield
+    except SiteError as error:
+        _refuse(str(error))
+
+
+def _refuse(why: str) -> NoReturn:
+    raise PreflightRefused(f"corosync's network can't be slowed: {why}")

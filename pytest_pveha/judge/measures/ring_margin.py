@@ -1,0 +1,121 @@
+"""How near corosync came to its token timeout while its network was slow or full.
+
+Method: docs/explanation/method.md, "Corosync's margin".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from pytest_pveha.errors import Inconclusive
+from pytest_pveha.judge.measured import Measured, number
+from pytest_pveha.judge.records import TestFacts, strings
+from pytest_pveha.judge.registry import Definition, HasName, Measure, names
+from pytest_pveha.record.kinds import RingLine
+
+_OWN_LINK = "Give corosync a link without other traffic"
+
+
+def judge_worst_latency(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
+    """Return the highest round trip in ms that any of the nodes measured between two readings."""
+    del subject
+    timed = [(line.least, line.most, line) for line in _lines(test, params) if line.least is not None and line.most]
+    if lacking := sorted(set(strings(params.get("nodes"))) - {line.node for _, _, line in timed}):
+        raise Inconclusive(f"corosync on {', '.join(lacking)} measured no round trip during the fault")
+    _, high, worst = max(timed, key=lambda row: row[1])
+    low = max(least for least, _, _ in timed)
+    about = f"{worst.node} → {worst.peer} on link {worst.link}, {_share(high, worst)}"
+    return Measured((low + high) / 2, low, high, "ms", about=about)
+
+
+@Definition(
+    judge_worst_latency,
+    "ms",
+    title="corosync's worst latency",
+    above="a round trip of corosync took {value} (objective: {objective})",
+    remedy=_OWN_LINK,
+)
+def worst_latency(nodes: Iterable[HasName]) -> Measure:
+    """The highest round trip that corosync measured on a link in use while its network was slow or full, in ms."""
+    return Measure(params={"nodes": names(nodes)})
+
+
+def judge_token_wait(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
+    """Return the longest wait for the token in ms that a reading showed; above the timeout if the token was lost."""
+    del subject
+    lines = _lines(test, params)
+    if lost := next((line for line in lines if line.tokens_lost), None):
+        return Measured(None, lost.token + 1, None, "ms", about=f"the token timed out on {lost.node}")
+    worst = max(lines, key=lambda line: line.token_wait)
+    wait = worst.token_wait
+    return Measured(wait, wait, wait, "ms", about=f"on {worst.node}, {_share(wait, worst)}")
+
+
+@Definition(
+    judge_token_wait,
+    "ms",
+    title="the longest wait for corosync's token",
+    above="corosync waited {value} for its token (objective: {objective})",
+    remedy=_OWN_LINK,
+)
+def token_wait(nodes: Iterable[HasName]) -> Measure:
+    """The longest wait for corosync's token that was seen while its network was slow or full, in ms."""
+    return Measure(params={"nodes": names(nodes)})
+
+
+def judge_resent_messages(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
+    """Return how many messages the nodes sent again."""
+    del subject
+    count = sum(line.retransmits for line in _lines(test, params))
+    return Measured(count, count, count, "count")
+
+
+@Definition(
+    judge_resent_messages,
+    "count",
+    title="corosync's retransmits",
+    above="corosync had to send {value} messages again while the network was under load",
+    remedy=_OWN_LINK,
+    level="warning",
+)
+def resent_messages(nodes: Iterable[HasName]) -> Measure:
+    """How many messages corosync sent again while its network was slow or full."""
+    return Measure(params={"nodes": names(nodes)})
+
+
+def judge_nic_load(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
+    """Return the per cent of its speed that the emptiest of the loaded NICs sent."""
+    del subject, params
+    if not test.nic_loads:
+        raise Inconclusive("no load of a network is on record")
+    least = min(test.nic_loads, key=lambda load: load.share)
+    about = f"{least.nic} of {least.node}, {least.sent:.0f} of {least.speed:.0f} Mbit/s"
+    return Measured(least.share, least.share, least.share, "%", about=about)
+
+
+@Definition(
+    judge_nic_load,
+    "%",
+    title="the load on the NICs",
+    below="a NIC sent only {value} of its speed (objective: {objective})",
+    remedy="Look for a slower link between the nodes",
+)
+def nic_load() -> Measure:
+    """The per cent of its speed that each NIC sent at least while its network was filled."""
+    return Measure()
+
+
+def _lines(test: TestFacts, params: Mapping[str, Any]) -> list[RingLine]:
+    """Return the readings of the claim's nodes. Raises Inconclusive if one of them has none."""
+    nodes = set(strings(params.get("nodes")))
+    lines = [line for line in test.rings if line.node in nodes]
+    if lacking := sorted(nodes - {line.node for line in lines}):
+        raise Inconclusive(f"corosync's counters on {', '.join(lacking)} weren't read during a slow or full network")
+    if not lines:
+        raise Inconclusive("the claim names no node")
+    return lines
+
+
+def _share(milliseconds: float, line: RingLine) -> str:
+    return f"{number(100 * milliseconds / line.token)} % of the token timeout of {line.token:.0f} ms"

@@ -1,0 +1,176 @@
+"""What slows the nodes' networks: netem behind tc filters, and streams that fill a NIC.
+
+knet keeps a moving average of 2048 pings for each link (corosync.conf(5), knet_ping_precision). It calls a link down
+when no answer has come for half of the token timeout.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from functools import partial
+from typing import TYPE_CHECKING, Protocol
+
+from pytest_pveha.clock import SECOND
+
+if TYPE_CHECKING:
+    from pytest_pveha.sim.world.core import Core
+    from pytest_pveha.sim.world.model import Node
+
+SAMPLES = 2048
+SPEED = 10_000
+"""Mbit/s of every NIC."""
+_PORT = 5405
+_FULL = 0.94
+"""The share of a NIC's speed that TCP reaches."""
+_QUEUE_MS = 3.0
+"""What a packet waits in the queue of a full NIC."""
+_PACKETS = 30
+"""Packets a second that corosync sends to another node over the link that it uses."""
+_HOPELESS = 50.0
+"""Per cent of loss from which a link stays down."""
+
+
+class Links(Protocol):
+    """Corosync's links; see ``Network``."""
+
+    heartbeat: float
+
+    @staticmethod
+    def address(node: Node, link: int = 0) -> str: ...
+
+
+@dataclass(slots=True)
+class Netem:
+    """A netem qdisc on an ifb device."""
+
+    delay_ms: float
+    loss_percent: float
+    since: int
+
+
+@dataclass(frozen=True, slots=True)
+class Filter:
+    """A filter that redirects outgoing UDP packets to a device."""
+
+    interface: str
+    priority: int
+    address: str
+    port: int
+    device: str
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Stream:
+    """A process that sends as fast as it can."""
+
+    pid: int
+    line: str
+    nic: str
+    links: tuple[int, ...]
+    """The corosync links over the same NIC."""
+
+
+@dataclass(slots=True)
+class Kernel:
+    """The traffic control and the streams of one node."""
+
+    devices: dict[str, Netem | None] = field(default_factory=dict)
+    clsact: set[str] = field(default_factory=set)
+    filters: list[Filter] = field(default_factory=list)
+    streams: list[Stream] = field(default_factory=list)
+    sent: dict[str, float] = field(default_factory=dict)
+    """NIC → bytes."""
+
+
+class Traffic:
+    """The delays and loads of one world. Call ``settle`` before you change a kernel, and ``changed`` afterwards."""
+
+    def __init__(self, world: Core, network: Links) -> None:
+        self._world = world
+        self._network = network
+        self.kernels = {name: Kernel() for name in world.nodes}
+        self._raised: dict[tuple[str, str, int], float] = {}
+        """Node, other node and link → ms by which the link's average is above its usual value."""
+        self._settled = 0
+
+    def pongs(self, at: int | None = None) -> int:
+        """Return how many pings each link has answered since the site began."""
+        return int((self._world.timeline.now if at is None else at) / SECOND / self._network.heartbeat)
+
+    def settle(self) -> None:
+        """Bring averages and counters up to now."""
+        now, nodes = self._world.timeline.now, self._world.nodes.values()
+        kept = (1 - 1 / SAMPLES) ** (self.pongs() - self.pongs(self._settled))
+        seconds, self._settled = (now - self._settled) / SECOND, now
+        if not self._raised and not any(kernel.filters or kernel.streams for kernel in self.kernels.values()):
+            return
+        for node in nodes:
+            kernel = self.kernels[node.name]
+            for nic in {stream.nic for stream in kernel.streams}:
+                rate = self._world.points.ask("throughput", _FULL * SPEED, node, nic)
+                kernel.sent[nic] = kernel.sent.get(nic, 0.0) + rate * 1e6 / 8 * seconds
+            for other in nodes:
+                for link in range(self._world.spec.links) if other is not node else ():
+                    key, delay = (node.name, other.name, link), self.round_trip(node, other, link)
+                    self._raised[key] = self._raised.get(key, 0.0) * kept + delay * (1 - kept)
+
+    def changed(self, node: Node) -> None:
+        """Apply what has changed in the node's kernel."""
+        kernel = self.kernels[node.name]
+        self._world.truth("traffic", {"node": node.name, "filters": len(kernel.filters), "load": len(kernel.streams)})
+        self._world.network_changed()
+
+    def forget(self, node: Node) -> None:
+        """Clear the kernel of a dead node."""
+        self.settle()
+        self.kernels[node.name] = Kernel()
+
+    def start(self, node: Node, stream: Stream, seconds: float) -> None:
+        """Let the stream run for so many seconds."""
+        self.settle()
+        self.kernels[node.name].streams.append(stream)
+        self._world.on(node, seconds, partial(self.stop, node, stream), "a stream ends")
+        self.changed(node)
+
+    def stop(self, node: Node, stream: Stream) -> None:
+        """End the stream if it still runs."""
+        if stream in (streams := self.kernels[node.name].streams):
+            self.settle()
+            streams.remove(stream)
+            self.changed(node)
+
+    def raised(self, node: Node, other: Node, link: int) -> float:
+        """Return the ms by which the link's average was above its usual value when it was last settled."""
+        return self._raised.get((node.name, other.name, link), 0.0)
+
+    def round_trip(self, node: Node, other: Node, link: int) -> float:
+        """Return the ms that netem and full NICs add to a round trip on that link."""
+        return self._delay(node, other, link) + self._delay(other, node, link)
+
+    def cuts(self, node: Node, other: Node, link: int) -> bool:
+        """Return whether the link is so slow or lossy that knet gives it up."""
+        if not any(self.kernels[one.name].filters or self.kernels[one.name].streams for one in (node, other)):
+            return False
+        both = filter(None, (self._netem(node, other, link), self._netem(other, node, link)))
+        lossy = any(netem.loss_percent >= _HOPELESS for netem in both)
+        return lossy or self.round_trip(node, other, link) >= 2000 * self._network.heartbeat
+
+    def packets(self, node: Node, device: str) -> tuple[int, int]:
+        """Return how many packets the netem of that device has passed on, and how many it has dropped."""
+        kernel = self.kernels[node.name]
+        if (netem := kernel.devices[device]) is None or not self._world.points.ask("filters_reached", True, node):
+            return 0, 0
+        flows = sum(one.device == device for one in kernel.filters)
+        count = int(flows * _PACKETS * (self._world.timeline.now - netem.since) / SECOND)
+        dropped = int(count * netem.loss_percent / 100)
+        return count - dropped, dropped
+
+    def _delay(self, node: Node, other: Node, link: int) -> float:
+        netem = self._netem(node, other, link)
+        full = any(link in stream.links for stream in self.kernels[node.name].streams)
+        return (netem.delay_ms if netem else 0.0) + (self._world.points.ask("queue_ms", _QUEUE_MS, node) if full else 0)
+
+    def _netem(self, node: Node, other: Node, link: int) -> Netem | None:
+        kernel, flow = self.kernels[node.name], (self._network.address(other, link), _PORT + link)
+        device = next((one.device for one in kernel.filters if (one.address, one.port) == flow), "")
+        return kernel.devices.get(device) if device and self._world.points.ask("filters_reached", True, node) else None
