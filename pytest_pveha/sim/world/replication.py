@@ -10,7 +10,7 @@ switch_replication_job_target; Replication.pm), pve-manager 9.2 (API2/Replicatio
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -287,6 +287,8 @@ class Replication:
                 job.target, job.source = source, target
                 job.states[target, source] = State(now, now, 0, known.duration)
                 self.copies[guest.vmid, source] = Replica(self._world.timeline.now, now)
+            elif job.guest is guest:
+                job.states[target, job.target] = replace(job.state(source), pid=0)
 
     # API answers
 
