@@ -16,6 +16,7 @@ from pytest_pveha.hooks import conclusion
 from pytest_pveha.hooks.closed_output import NO_ROOM, ends_with_ssh
 from pytest_pveha.hooks.conclusion import FAILED
 from pytest_pveha.hooks.interruptions import Interruptions
+from pytest_pveha.hooks.junit_entries import add_entries
 from pytest_pveha.hooks.outcomes import Outcomes
 from pytest_pveha.hooks.progress import ActiveFaults, Progress
 from pytest_pveha.hooks.selected_tests import SelectedTests, suite_tests
@@ -254,6 +255,7 @@ class RunSession:
         self._progress.end()
         verdict = self._verdict = run.close(reason, not_run)
         self._progress.clear()
+        add_entries(self._config, verdict)
         run_folder.write(run, verdict, LiveClock().now().iso())
         dirty = verdict.exit_code == conclusion.DIRTY
         if dirty or session.exitstatus not in KEPT:

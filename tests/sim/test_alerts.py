@@ -57,6 +57,9 @@ def test_a_missing_alert_rejects_the_run_and_stops_no_test(here: Place) -> None:
     for text in (outcome.output, (outcome.folder / "summary.md").read_text()):
         assert "link loss: no alert" in text
         assert f"power cut: {power['result']}" in text
+    case = outcome.junit["alerts"]
+    assert [failure.get("message").partition(":")[0] for failure in case.findall("failure")] == ["rejected"]
+    assert "pveha.fail.no-alert" in {entry.get("name") for entry in case.iter("property")}
     assert "NodeDown (silenced)" in (outcome.folder / "report.html").read_text()
 
 

@@ -1,0 +1,24 @@
+"""JUnit cases for what is judged after the last test, so that CI doesn't show only passes for a failed run."""
+
+from __future__ import annotations
+
+import pytest
+
+from pytest_pveha.judge.verdict import Verdict
+from pytest_pveha.report.junit import message, properties
+from pytest_pveha.terms.verdicts import ALERTS, END
+
+
+def add_entries(config: pytest.Config, verdict: Verdict) -> None:
+    """Tell pytest's JUnit writer, and no other plugin, about the alerts and the checks at the end."""
+    writers = [plugin for plugin in config.pluginmanager.get_plugins() if type(plugin).__name__ == "LogXML"]
+    for entry in (test.to_json() for test in verdict.tests if test.id in (ALERTS, END)):
+        name, values = f"pveha::{entry['id']}", properties(entry, simulated=verdict.simulated)
+        where, failure = (name, None, name), None if entry["verdict"] == "accepted" else message(entry)
+        reports = (
+            pytest.TestReport(name, where, {}, "failed" if failure else "passed", failure, "call"),
+            pytest.TestReport(name, where, {}, "passed", None, "teardown", user_properties=values),
+        )
+        for writer in writers:
+            for report in reports:
+                writer.pytest_runtest_logreport(report)  # type: ignore[attr-defined]
