@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
+from functools import partial
 from typing import NoReturn
 
 from pytest_pveha.clock import READ, SECOND
@@ -28,6 +29,7 @@ from pytest_pveha.handles.ring_stats import Timeouts
 from pytest_pveha.handles.shell import ShellLine, all_of, detached, quote, whatever_comes
 from pytest_pveha.handles.shell_reading import whatever_printed
 from pytest_pveha.handles.storages import HOLDS_GUESTS, ISCSI
+from pytest_pveha.inventory.people import Consent
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.ceph_map import ASK, told_by
 from pytest_pveha.observe.observer import Observer
@@ -91,6 +93,11 @@ class Saturation(Fault):
         """No node is meant to be lost, but the interlock must find that the worst case resets none."""
         return Reach(frozenset(), act=Act(undone_by=self.seconds))
 
+    def beyond(self, consent: Consent) -> str:
+        if spared := consent.never_touch.guests:
+            return f"consent.never_touch: a full network would slow {spared[0]}, too; take saturation out of faults"
+        return ""
+
     def preflight(self, observer: Observer) -> None:
         for name, peer, address, by_file, nics in self.streams:
             if not any(speed for _, speed in nics):
@@ -132,8 +139,13 @@ class Saturation(Fault):
             line = detached(quote(*limit, "nice", *login, *limit, "wc", "-c", "#", self.tag), "/dev/zero")
             wanted = math.ceil(max(speed for _, speed in nics) / STREAM)
             lines.setdefault(name, []).extend([line] * min(max(wanted, STREAMS[0]), STREAMS[1]))
-        for name, own in lines.items():
-            site.nodes[name].act(site.clock.deadline(READ), "sh", "-c", all_of(*own))
+
+        def start(name: str) -> None:
+            site.nodes[name].act(site.clock.deadline(READ), "sh", "-c", all_of(*lines[name]))
+
+        with ExitStack() as tasks:  # all at the same time, or the last nodes would send for too short
+            for name in lines:
+                tasks.callback(site.clock.spawn(f"load-{name}", partial(start, name)).join)
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether every node's NICs count the load. Whether it filled them shows at the end."""

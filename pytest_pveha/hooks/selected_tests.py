@@ -324,7 +324,8 @@ class SelectedTests:
                 for target in left_out(self._inventory, self.scope)
             ]
         listed |= {row["id"] for row in not_selected}
-        known = {**others, **{test.id: test for test in selected}}.values()
+        not_granted = {row["id"] for row in self._not_granted}
+        known = [one for one in {**others, **{one.id: one for one in selected}}.values() if one.id not in not_granted]
         steps = [(step, name) for name, step in self.steps.items()]
         return Plan(
             scope=self.scope,

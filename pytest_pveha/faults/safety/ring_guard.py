@@ -118,11 +118,9 @@ class RingGuard:
         )
         used = [
             (bounds, self._names[peer], number)
-            for (peer, number), link in now.links.items()
+            for peer, number in now.used_since(before)
             if self._names.get(peer, name) != name
-            and (old := before.links.get((peer, number)))
-            and link.data > old.data
-            and (bounds := link.round_trip_since(old))
+            and (bounds := now.links[peer, number].round_trip_since(before.links[peer, number]))
         ]
         if not used:
             return line

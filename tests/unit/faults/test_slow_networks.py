@@ -11,9 +11,10 @@ from hypothesis import strategies as st
 from journal_builder import TEST, Entry, accepted_run, chained
 
 from pytest_pveha.errors import Inconclusive, PreflightRefused, UsageError
+from pytest_pveha.faults.saturation import Saturation
 from pytest_pveha.faults.slow_network import SlowNetwork, excess, impairment
 from pytest_pveha.handles.ring_stats import Link, Timeouts
-from pytest_pveha.inventory.people import Consent
+from pytest_pveha.inventory.people import Consent, NeverTouch
 from pytest_pveha.judge.measured import compare
 from pytest_pveha.judge.measures import ring_margin
 from pytest_pveha.judge.records import TestFacts, gather
@@ -106,3 +107,9 @@ def test_a_lost_token_misses_the_timeout() -> None:
 def test_no_margin_without_a_round_trip_of_each_node(other: tuple[RingLine, ...]) -> None:
     with pytest.raises(Inconclusive, match="n2"):
         ring_margin.judge_worst_latency(facts(CALM, *other), "cluster", BOTH)
+
+
+@pytest.mark.parametrize("spared", [(), ("vm:101",)])
+def test_a_full_network_would_reach_every_guest(spared: tuple[str, ...]) -> None:
+    fault = Saturation("tag", ("n1",), "storage", (), (), (3125, 781, 1562), 40.0)
+    assert bool(fault.beyond(Consent.model_construct(never_touch=NeverTouch(guests=spared)))) is bool(spared)
