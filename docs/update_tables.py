@@ -25,7 +25,7 @@ REFERENCE = Path(__file__).parent / "reference"
 CATALOGUE = REFERENCE / "catalogue.md"
 PAGES = (REFERENCE / "inventory.md", REFERENCE / "simulator.md")
 ROW = re.compile(r"^\| `([\w.]+)` \| (.*?) \| (.*?) ?\| (.*?) ?\|$")
-REPEATED = ("switches.operator", "services.probes")
+REPEATED = ("switches.operator", "storages.failover.operator", "services.probes")
 """They have the keys of a node's operator, and of a guest's probes."""
 
 

@@ -210,7 +210,7 @@ backup:
     # check_inside: true      # warn of failed units and closed ports in the copy
     # whole_tiers: {gold: 4 h}
 
-storages:                     # NFS and iSCSI storages whose server is to fall silent, by the name PVE gives them
+storages:                     # NFS, iSCSI and shared LVM storages to test, by the name PVE gives them
   vm-nfs:
     redundant: true           # somebody knows that no single machine, switch or cable takes it away
 

@@ -15,6 +15,9 @@ REPLICATED: dict[str, Any] = {
 
 NFS: dict[str, Any] = {"storages": {"vault": {"type": "nfs", "server": "10.99.7.7"}}}
 ISCSI: dict[str, Any] = {"storages": {"vault": {"type": "iscsi", "server": "10.99.7.8"}}}
+SAN: dict[str, Any] = {"storages": {"vault": {"type": "san"}}}
+FIBRE: dict[str, Any] = {"storages": {"vault": {"type": "san", "fibre": True, "paths": 4}}}
+FAILS_OVER: dict[str, Any] = {"storages": {"vault": {"redundant": True, "failover": {"command": ["takeover"]}}}}
 
 
 def _strict(guest: str, home: str, other: str) -> dict[str, Any]:

@@ -120,7 +120,7 @@ def _played(storage: Defined) -> bool:
 def _storage(storage: Defined) -> dict[str, Any]:
     kind = _TYPES[storage.type]
     if storage.shared_by_word:  # the machines behind it aren't known, and the simulator's own server may play them
-        kind = "iscsi" if kind == "lvm" else "nfs"
+        kind = "nfs" if kind != "lvm" else "iscsi" if storage.base else "san"
     return {"type": kind}
 
 

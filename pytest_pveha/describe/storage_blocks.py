@@ -46,14 +46,17 @@ def ceph(source: Source, draft: Draft) -> None:
 
 
 def storages(source: Source, draft: Draft) -> None:
-    """Describe the NFS and iSCSI storages that hold disks of HA guests."""
+    """Describe the NFS, iSCSI and shared LVM storages that hold disks of HA guests. A base stands for its LVM."""
     with draft.reading("storages"):
         used = {storage.name: storage for sid in source.tested() for storage in source.disks_of(sid)}
         bases = {storage.base for storage in used.values()}
         for storage in source.storages.values():
-            if storage.type in SERVED and not storage.disabled and (storage.name in used or storage.name in bases):
+            tested = storage.type in SERVED or (storage.may_be_on_san and storage.base not in source.storages)
+            if tested and not storage.disabled and (storage.name in used or storage.name in bases):
                 draft.put("storages", storage.name, value={})
                 line = "redundant: true  # if no single machine, switch or cable can take it away"
+                draft.lack("storages", storage.name, line=line)
+                line = "failover: {operator: {who: NAME}}  # if it has a second controller, to test that"
                 draft.lack("storages", storage.name, line=line)
 
 

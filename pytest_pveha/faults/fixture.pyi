@@ -15,8 +15,11 @@ from pytest_pveha.faults import (
     process,
     pulled_cords,
     rooms,
+    saturation,
     shutdown,
+    slow_network,
     storage,
+    storage_paths,
     switches,
 )
 from pytest_pveha.faults.verbs import Faults as Registered
@@ -54,9 +57,15 @@ class Faults(Registered):
     qdevice_loss = network.qdevice_loss
     room_cut = rooms.room_cut
     room_power_cut = rooms.room_power_cut
+    saturation = saturation.saturation
     service_restarted = process.service_restarted
     service_stopped = process.service_stopped
     site_without_quorum = network.site_without_quorum
+    slow_link = slow_network.slow_link
+    slow_node = slow_network.slow_node
+    slow_room = slow_network.slow_room
     storage_cut = storage.storage_cut
+    storage_failover = storage_paths.storage_failover
+    storage_path_loss = storage_paths.storage_path_loss
     switch_loss = rooms.switch_loss
     switch_pulled = switches.switch_pulled

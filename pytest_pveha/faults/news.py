@@ -43,6 +43,8 @@ class News:
     """Whether links between any two nodes may go down, as with a switch. Else only those of its victims may."""
     link: int | None = None
     """The number of the only corosync link that may go down; None: any."""
+    paths: tuple[str, ...] = ()
+    """Disks that are lost paths to a SAN. The kernel logs the requests that fail there; multipath repeats them."""
 
     def made_on(
         self, victims: Iterable[str], *, majority: bool, changes: float = 0.0, ids: Mapping[str, int] | None = None
@@ -63,6 +65,7 @@ class News:
             *(self._links(whom, ids or {}) if _LINK_DOWN in self.anywhere else []),
             *expected(self.about_victims, about=whom),
             *([Expected("slow-round", within=changes + ROUND)] if changes > SLOW else []),
+            *([Expected("disk-failed", saying=rf"I/O error, dev (?:{'|'.join(self.paths)}),")] if self.paths else []),
         ]
         return [replace(line, most=self.most) for line in news]
 

@@ -1,8 +1,8 @@
-"""Cut all nodes off from the server of a shared storage."""
+"""Cut all nodes, or one, off from a shared storage."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 from pytest_pveha.clock import READ
@@ -10,8 +10,12 @@ from pytest_pveha.errors import PreflightRefused, SiteError
 from pytest_pveha.faults import rules
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, GuestLoss, Reach, Undo
 from pytest_pveha.faults.network import Partition, check_free, everybody, none_left, remove_rules
+from pytest_pveha.faults.news import News
 from pytest_pveha.faults.verbs import TRIAL_GRACE, Broken, Faults, verb
-from pytest_pveha.handles import corosync, storages
+from pytest_pveha.handles import corosync, multipath, storages
+from pytest_pveha.handles.multipath import Path
+from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.shell import ShellLine, each_of, quote, whatever_comes
 from pytest_pveha.handles.storage_server import Served
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.inventory.people import Consent
@@ -25,18 +29,83 @@ LOOKED_AT = 4.0
 """Seconds allowed for asking a node whether it reaches a server."""
 
 
-@dataclass(frozen=True, slots=True)
-class StorageCut(Fault):
-    """Cut every node off from the server of an NFS or iSCSI storage.
+UNDO = f"{Partition.undo}; for a path that `multipath -ll` calls failed: multipathd reinstate path DISK"
 
-    Blast radius: the writes of guests with disks on it hang. Undo: remove the rules; a reboot does, too.
+Disks = tuple[tuple[str, str], ...]
+"""Paths to a SAN: the node, and the path's disk there."""
+
+
+def paths_now(observer: Observer, disks: Disks) -> Iterator[tuple[str, Path]]:
+    """Yield the present state of those of these paths that still exist, each with its node."""
+    for name in dict(disks):
+        for lun in multipath.read(observer.site.nodes[name]).luns:
+            yield from ((name, path) for path in lun.paths if (name, path.device) in disks)
+
+
+def fail_paths(observer: Observer, disks: Disks) -> None:
+    for name in dict(disks):
+        lines = (quote(*multipath.set_path(device, "fail")) for node, device in disks if node == name)
+        observer.site.nodes[name].act(observer.site.clock.deadline(READ), "sh", "-c", each_of(*lines))
+
+
+def beyond_consent(consent: Consent, what: str, lasting: float) -> str:
+    """Say by how much a cut is longer than ``consent.storage_cut`` allows; empty if it isn't."""
+    if lasting <= consent.storage_cut:
+        return ""
+    return (
+        f"consent.storage_cut: is {consent.storage_cut:g} s, and the test cuts {what} off for {lasting:g} s; have "
+        f"that granted, or cut it for less long"
+    )
+
+
+class Undone:
+    """The undo of a cut by firewall rules against ``servers``, and by multipathd for the paths in ``failed``."""
+
+    __slots__ = ()
+
+    tag: str
+    nodes: tuple[str, ...]
+    servers: tuple[tuple[str, int], ...]
+    failed: Disks
+    disks: Disks
+
+    def causes(self) -> News:
+        return News(paths=tuple(device for _, device in self.disks))
+
+    def dead_man(self, observer: Observer, kept: str) -> DeadMan:
+        """Let every node remove its own rules, and reinstate its paths."""
+        unfiltered = rules.undo_script(self.tag) if self.servers else ()
+        return DeadMan.on_every(*(Undo(name, (*unfiltered, *self._reinstating(name))) for name in self.nodes))
+
+    def heal(self, observer: Observer) -> None:
+        site = observer.site
+        remove_rules(observer, self.tag, self.nodes if self.servers else (), ())
+        for name in dict(self.failed):
+            site.nodes[name].act(site.clock.deadline(READ), "sh", "-c", each_of(*self._reinstating(name)))
+
+    def healed(self, observer: Observer) -> Answer:
+        if down := [f"{path} on {node}" for node, path in paths_now(observer, self.failed) if not path.works]:
+            return no(f"multipathd hasn't reinstated the path {down[0]}")
+        return none_left(observer, self.tag, self.nodes, ()) if self.servers else yes("the paths are reinstated")
+
+    def _reinstating(self, name: str) -> list[ShellLine]:
+        own = (device for node, device in self.failed if node == name)
+        return [whatever_comes(quote(*multipath.set_path(device, "reinstate"))) for device in own]
+
+
+@dataclass(frozen=True, slots=True)
+class StorageCut(Undone, Fault):
+    """Cut every node, or one, off from the server of an NFS storage or from a SAN.
+
+    Blast radius: the writes of guests with disks on it hang. Undo: remove the rules and reinstate the paths; a reboot
+    does, too.
     """
 
     kind = "storage-cut"
     alert_topic = "storage"
     family = "storage"
     danger = Danger.NETWORK
-    undo = Partition.undo
+    undo = UNDO
     takes = 180.0
     hits = "storage"
 
@@ -55,31 +124,32 @@ class StorageCut(Fault):
     """Seconds after which the first node fails requests; None if none ever does."""
     gives_up_by: str = ""
     """Which node that is, and which setting says so."""
+    failed: Disks = ()
+    """The paths that rules can't cut, such as those over Fibre Channel. multipathd is told to fail them."""
+    disks: Disks = ()
+    """All paths that are lost."""
 
     @property
     def reach(self) -> Reach:
         return Reach(frozenset(), costs_membership=False, guests=GuestLoss(hung=frozenset(self.guests)))
 
     def beyond(self, consent: Consent) -> str:
-        """Say by how much the cut is longer than ``consent.storage_cut`` allows; empty if it isn't."""
-        if self.lasting <= consent.storage_cut:
-            return ""
-        return (
-            f"consent.storage_cut: is {consent.storage_cut:g} s, and the test cuts {self.storage} off for "
-            f"{self.lasting:g} s; have that granted, or cut it for less long"
-        )
+        return beyond_consent(consent, self.storage, self.lasting)
 
     def preflight(self, observer: Observer) -> None:
         self._check_patience()
         self._check_address(observer)
-        check_free(observer, self.tag, self.nodes)
+        check_free(observer, self.tag, self.nodes if self.servers else ())
         for name in self.nodes:
-            for server, port in self.servers:
-                if not storages.reaches(observer.site.nodes[name], server, port):
-                    raise PreflightRefused(
-                        f"{name} does not reach {server}, port {port}, the server of storage {self.storage}, before "
-                        f"anything is broken"
-                    )
+            # a node may use only some of a SAN's portals
+            if self.servers and not any(storages.reaches(observer.site.nodes[name], *one) for one in self.servers):
+                server, port = self.servers[0]
+                raise PreflightRefused(
+                    f"{name} does not reach {server}, port {port}, the server of storage {self.storage}, before "
+                    f"anything is broken"
+                )
+        if dead := [f"{path} on {node}" for node, path in paths_now(observer, self.disks) if not path.works]:
+            raise PreflightRefused(f"the path {dead[0]} is down already; look at `multipath -ll` there")
 
     def _check_patience(self) -> None:
         if self.gives_up is not None and self.undone_by + MARGIN >= self.gives_up:
@@ -119,44 +189,44 @@ class StorageCut(Fault):
         except SiteError:
             return ""
 
-    def dead_man(self, observer: Observer, kept: str) -> DeadMan:
-        """Let every node remove its own rules."""
-        return DeadMan.on_every(*(Undo(name, rules.undo_script(self.tag)) for name in self.nodes))
-
     def inject(self, observer: Observer) -> None:
         traffic = rules.Traffic(tuple(sorted({server for server, _ in self.servers})))
-        for name in self.nodes:
+        for name in self.nodes if self.servers else ():
             rules.add(observer.site.nodes[name], self.tag, traffic, deadline=observer.site.clock.deadline(READ))
+        fail_paths(observer, self.failed)
 
     def took_effect(self, observer: Observer) -> Answer:
-        """Whether no node can open a TCP connection to the server."""
+        """Whether no node can open a TCP connection to the server, or uses a failed path.
+
+        One rule drops all of the server's addresses, so one is tried: each try takes two seconds of the cut.
+        """
         observer.look()
-        if reached := list(self._reached(observer)):
-            return no(f"{', '.join(reached)} still reaches the server of {self.storage}")
-        return yes(f"{', '.join(self.nodes)} do not reach the server of {self.storage}")
-
-    def heal(self, observer: Observer) -> None:
-        remove_rules(observer, self.tag, self.nodes, ())
-
-    def healed(self, observer: Observer) -> Answer:
-        return none_left(observer, self.tag, self.nodes, ())
-
-    def _reached(self, observer: Observer) -> Iterable[str]:
-        for name in self.nodes:
-            for server, port in self.servers:
-                if storages.reaches(observer.site.nodes[name], server, port):
-                    yield name
+        nodes = observer.site.nodes
+        reached = [name for name in self.nodes for one in self.servers[:1] if storages.reaches(nodes[name], *one)]
+        reached += [node for node, path in paths_now(observer, self.failed) if path.works]
+        if reached:
+            return no(f"{', '.join(dict.fromkeys(reached))} still reaches the server of {self.storage}")
+        how = "; multipathd failed the paths, which only simulates lost links" if self.failed else ""
+        return yes(f"{', '.join(self.nodes)} do not reach the server of {self.storage}{how}")
 
 
 @verb
-def storage_cut(faults: Faults, storage: Served, *, lasting: str = "30 s") -> Broken:
-    """Keep every node cut off from the server of that storage, for that long.
+def storage_cut(faults: Faults, storage: Served, *, lasting: str = "30 s", node: Node | None = None) -> Broken:
+    """Keep every node, or only that one, cut off from that storage for that long.
 
     Soon after that the nodes undo it themselves, before the first of them fails a request.
     """
-    nodes = everybody(faults.run, "a storage").names
+    nodes = (node.name,) if node else everybody(faults.run, "a storage").names
+    if boots := [name for name in nodes if name in storage.boots]:
+        raise PreflightRefused(
+            f"{boots[0]} has its own system on the SAN of {storage.name}, so it would hang and couldn't undo the cut"
+        )
+    paths = [(name, path) for name, _, path in storage.paths(nodes)]
+    failed = tuple((name, path.device) for name, path in paths if not (path.session and path.session.filtered))
+    if not (storage.servers or failed):
+        raise PreflightRefused(f"storage {storage.name} is on no SAN that can be cut off")
     seconds = parse_duration(lasting)
-    at_most = seconds + LOOKED_AT * len(nodes) * len(storage.servers)
+    at_most = seconds + LOOKED_AT * (len(nodes) + bool(node))
     undone_by = at_most + TRIAL_GRACE
     return faults.run.break_with(
         lambda tag: StorageCut(
@@ -164,11 +234,13 @@ def storage_cut(faults: Faults, storage: Served, *, lasting: str = "30 s") -> Br
             nodes,
             storage.name,
             storage.servers,
-            storage.guests,
+            storage.guests_on(nodes) if node else storage.guests,
             seconds,
             undone_by,
             storage.gives_up,
             storage.gives_up_by,
+            failed,
+            tuple((name, path.device) for name, path in paths),
         ),
         StorageCut.kind,
         (storage.name,),

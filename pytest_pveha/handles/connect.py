@@ -26,6 +26,7 @@ from pytest_pveha.handles.rack_operator import RackOperator
 from pytest_pveha.handles.replication import Replication
 from pytest_pveha.handles.restored_guests import RestoredGuests
 from pytest_pveha.handles.site import Site
+from pytest_pveha.handles.storage_failover import Failover
 from pytest_pveha.handles.storage_health import HealthCommand
 from pytest_pveha.handles.storages import Storages
 from pytest_pveha.inventory import InventoryFile
@@ -81,6 +82,17 @@ def site_over(inventory: InventoryFile, api: PveApi, nodes: Nodes, clock: Clock)
             name: HealthCommand(storage.healthy, inventory.base, storage.healthy_within)
             for name, storage in inventory.model.storages.items()
             if storage.healthy
+        },
+        failovers={
+            name: Failover(
+                how.outage,
+                inventory.base,
+                how.command or (),
+                how.back or (),
+                _operator(how.operator) if how.operator else None,
+            )
+            for name, storage in inventory.model.storages.items()
+            if (how := storage.failover)
         },
         replica_age=inventory.model.replication.max_age if inventory.model.replication else None,
         replicated=frozenset(inventory.model.replication.guests if inventory.model.replication else ()),

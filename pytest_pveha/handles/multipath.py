@@ -27,6 +27,9 @@ _FABRICS = ("iscsi", "fc", "fcoe")
 """Transports of disks that are surely on a SAN (lsblk(8), TRAN)."""
 _WORKS = ("ready", "ghost", "i/o pending")
 """What the checker says of a path that can take over. A ghost is a standby controller's."""
+_LATE = 16.0
+"""Seconds by which multipath may miss an iSCSI path for longer than its portal was silent. It fails the path after 10 s
+at the earliest, and reinstates it up to 26 s after the portal's return (seen with multipath-tools 0.11's defaults)."""
 _FIELD = re.compile(r"^\s*([A-Za-z][A-Za-z ]+): (.*?)\s*$|^\s*Attached scsi disk (\S+)")
 _PORTAL = re.compile(r"\[?(.+?)\]?:(\d{1,5}),-?\d+")
 _DEVICE = re.compile(r"[a-z][a-z0-9-]{0,30}")
@@ -94,6 +97,11 @@ class Lun:
     """Whether the node's own system is on it."""
 
     @property
+    def outlasts(self) -> float:
+        """Seconds for which all ports may be silent before queued requests fail."""
+        return max(0.0, self.queues - _LATE * any(path.session for path in self.paths))
+
+    @property
     def working(self) -> tuple[Path, ...]:
         return tuple(path for path in self.paths if path.works)
 
@@ -107,6 +115,7 @@ class PhysicalVolume:
 
     group: str
     uuid: str
+    """Empty if LVM doesn't list it."""
     name: str
     """Its device; ``[unknown]`` if that is missing."""
     lun: Lun | None
@@ -159,11 +168,8 @@ def read(node: Node, deadline: Deadline | None = None, *, lvm: bool = False) -> 
                 f"`systemctl status multipathd` there"
             ) from error
     luns += _unmapped(disks, by_disk, {path.device for lun in luns for path in lun.paths})
-    rows = [line.strip().split("|") for line in answers.of(_VOLUMES).split("\n") if line.count("|") == 2] if lvm else []
-    used = {disks.below(name) for group, _, name in rows if group}
-    luns = [_as_used(lun, used, disks.under_root) for lun in luns]
-    by_device = {device: lun for lun in luns for device in (lun.device, *(path.device for path in lun.paths)) if device}
-    volumes = tuple(PhysicalVolume(group, uuid, name, by_device.get(disks.below(name))) for group, uuid, name in rows)
+    luns = [_as_used(lun, disks) for lun in luns]
+    volumes = tuple(_volumes(answers.of(_VOLUMES), disks, luns)) if lvm else ()
     return San(tuple(luns), sessions, volumes)
 
 
@@ -172,17 +178,33 @@ def set_path(device: str, verb: str) -> tuple[str, ...]:
     return ("multipathd", verb, "path", device)
 
 
-def _as_used(lun: Lun, by_lvm: set[str], under_root: set[str]) -> Lun:
+def _as_used(lun: Lun, disks: _Disks) -> Lun:
     devices = {path.device for path in lun.paths}
-    lun = replace(lun, holds_root=bool(devices & under_root))
-    return replace(lun, device="", queues=0.0, queues_by="") if devices & by_lvm else lun
+    lun = replace(lun, holds_root=bool(devices & disks.under_root))
+    bypassed = any(device in devices for _, device in disks.groups)
+    return replace(lun, device="", queues=0.0, queues_by="") if bypassed else lun
+
+
+def _volumes(listed: str, disks: _Disks, luns: list[Lun]) -> Iterator[PhysicalVolume]:
+    """Yield what ``pvs`` lists, but a path in place of its LUN if active volumes are on that path.
+
+    ``pvs`` hides such a path, or names the multipath device that isn't used (seen with lvm2 2.03.31).
+    """
+    by_path = {path.device: lun for lun in luns for path in lun.paths}
+    by_device = {device: lun for lun in luns for device in disks.maps_on(lun.paths[0].device)} | by_path
+    direct = {(group, by_path[device]): f"/dev/{device}" for group, device in disks.groups if device in by_path}
+    for group, uuid, name in (line.strip().split("|") for line in listed.split("\n") if line.count("|") == 2):
+        lun = by_device.get(disks.below(name))
+        yield PhysicalVolume(group, uuid, direct.pop((group, lun), name) if lun else name, lun)
+    yield from (PhysicalVolume(group, "", name, lun) for (group, lun), name in direct.items())
 
 
 def _mapped(maps: list[dict[str, Any]], polling: str, sessions: Mapping[str, Session]) -> Iterator[Lun]:
     for row in maps:
         groups = row.get("path_groups", [])
-        # no group is active before the first request, which goes to the first one
-        active = next((group for group in groups if group["dm_st"] == "active"), groups[0] if groups else None)
+        # the next request goes to the active group, or else to the first one that has a path
+        usable = [group for group in groups if any(path["dm_st"] == "active" for path in group["paths"])]
+        active = min(usable, key=lambda group: group["dm_st"] != "active", default=None)
         paths = tuple(_path(path, sessions, in_use=group is active) for group in groups for path in group["paths"])
         if paths := tuple(path for path in paths if _DEVICE.fullmatch(path.device)):
             if not _DEVICE.fullmatch(row["sysfs"]):
@@ -201,7 +223,7 @@ def _queueing(row: dict[str, Any], polling: str) -> tuple[float, str]:
     """Return for how many seconds the map queues, and why. The kernel queues only with its feature set."""
     number, _, unit = str(row["queueing"]).partition(" ")
     if "queue_if_no_path" not in row["features"]:
-        return 0.0, "no_path_retry fail"
+        return 0.0, "no_path_retry isn't set" if number == "-" else "no_path_retry fail"
     if unit == "chk":
         interval = int(polling.split()[1].strip('"'))
         return float(int(number) * interval), f"no_path_retry {number} × polling_interval {interval} s"
@@ -232,7 +254,7 @@ class _Disks:
         """Disk → its WWN and its transport."""
         self._named: dict[str, str] = {}
         self._parents: dict[str, set[str]] = {}
-        roots = []
+        roots, volumes = [], []
         for line in filter(None, listed.split("\n")):
             if len(fields := line.split(" ")) != 7:
                 raise ProtocolError(f"node {node}: `lsblk` printed {line[:80]!r}, expected seven columns")
@@ -243,9 +265,17 @@ class _Disks:
             if kind == "disk" and not parent:
                 self.whole[name] = (wwn, transport)
             roots += [name] * (mounted == "/")
+            # LVM calls it GROUP-VOLUME, and doubles the dashes in both
+            if kind == "lvm" and (group := re.match(r"/dev/mapper/((?:[^-]|--)+)-", path)):
+                volumes.append((group[1].replace("--", "-"), f"/dev/{parent}"))
+        self.groups = sorted({(group, self.below(parent)) for group, parent in volumes})
+        """Volume groups with active volumes, each with a device that these are on."""
         for name in roots:
             roots += self._parents.get(name, set()).difference(roots)
         self.under_root = set(roots)
+
+    def maps_on(self, disk: str) -> list[str]:
+        return [name for name, kind in self.types.items() if kind == "mpath" and disk in self._parents[name]]
 
     def below(self, path: str) -> str:
         """Return the device at that path, or the one that it is a partition of or encrypts; empty if there is none."""

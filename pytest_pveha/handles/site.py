@@ -19,6 +19,7 @@ from pytest_pveha.handles.pbs import Pbs
 from pytest_pveha.handles.rack_operator import RackOperator
 from pytest_pveha.handles.replication import Replication
 from pytest_pveha.handles.restored_guests import RestoredGuests
+from pytest_pveha.handles.storage_failover import Failover
 from pytest_pveha.handles.storage_health import HealthCommand
 from pytest_pveha.handles.storages import Storages
 
@@ -70,6 +71,8 @@ class Site:
     services: tuple[ClusteredService, ...] = ()
     storage_health: Mapping[str, HealthCommand] = field(default_factory=dict)
     """Storage → the command that says whether its copies are in sync."""
+    failovers: Mapping[str, Failover] = field(default_factory=dict)
+    """Storage → who fails its controller or server over."""
 
     @property
     def lease_on(self) -> Nodes:

@@ -1,16 +1,29 @@
-"""A storage that one server provides to all nodes, with everything that depends on that server."""
+"""A storage that one server or SAN provides to all nodes, with everything that depends on it."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+import math
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
 
 from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import SiteError
-from pytest_pveha.handles import storages
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.handles import multipath, storages
+from pytest_pveha.handles.guest_devices import Drive
+from pytest_pveha.handles.multipath import Lun, Path, San, Server
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.storages import Defined, ServerPath
+from pytest_pveha.handles.storages import ISCSI, LVM, NFS, Defined
+
+
+@dataclass(frozen=True, slots=True)
+class Link:
+    """The paths to one port of a storage: all of them, or those from one NIC or HBA port."""
+
+    port: str
+    source: str | None = None
+
+    def carries(self, path: Path) -> bool:
+        return path.port == self.port and self.source in (None, path.source)
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,13 +32,46 @@ class Served:
 
     name: str
     type: str
-    servers: tuple[tuple[str, int], ...]
-    """Addresses and ports."""
+    servers: tuple[Server, ...]
+    """Addresses and ports. Fibre Channel has none."""
     guests: tuple[str, ...]
     """Running guests, with or without HA, that have a disk or medium there."""
     gives_up: float | None
     """Seconds after which the first node fails requests; None if none does."""
     gives_up_by: str
+    homes: Mapping[str, str] = field(default_factory=dict)
+    """The node of each of these guests."""
+    luns: Mapping[str, tuple[Lun, ...]] = field(default_factory=dict)
+    """Its LUNs on each node that has any."""
+    images: Mapping[str, str] = field(default_factory=dict)
+    """NFS: node → the image file of one VM that runs there."""
+    under_lvm: bool = False
+    """Whether LVM uses one of its LUNs. A node's list of storages then hangs as long as that LUN does."""
+    boots: tuple[str, ...] = ()
+    """The nodes whose own system would hang with it."""
+
+    @property
+    def is_readable(self) -> bool:
+        return bool(self.luns or self.images)
+
+    def guests_on(self, nodes: Iterable[str]) -> tuple[str, ...]:
+        names = set(nodes)
+        return tuple(sid for sid in self.guests if self.homes.get(sid) in names)
+
+    def paths(self, nodes: Iterable[str] | None = None) -> Iterator[tuple[str, Lun, Path]]:
+        """Yield each path of these nodes, or of all, with its node and LUN."""
+        for node in self.luns if nodes is None else nodes:
+            yield from ((node, lun, path) for lun in self.luns.get(node, ()) for path in lun.paths)
+
+
+def luns_of(storage: Defined, san: San) -> tuple[Lun, ...]:
+    """Return the storage's LUNs among those of a node.
+
+    LVM is found by its volume group: ``base`` is optional, and names only the first LUN (pve-storage, LVMPlugin.pm).
+    """
+    if storage.type == ISCSI:
+        return san.of_target(storage.target)
+    return san.of_group(storage.group) if storage.type == LVM else ()
 
 
 def served(site: Site, name: str, deadline: Callable[[], Deadline]) -> Served:
@@ -38,56 +84,128 @@ def served(site: Site, name: str, deadline: Callable[[], Deadline]) -> Served:
     defined = site.storages.defined(deadline())
     if name not in defined:
         raise SiteError(f"the cluster has no storage {name}, or our token may not see it (Datastore.Audit)")
-    having = [node for node in site.nodes if defined[name].on(node.name)]
-    ways = {node.name: storages.paths(node, defined[name], deadline()) for node in having}
-    servers = {(path.server, path.port) for paths in ways.values() for path in paths}
-    behind = {name} | _behind(site.nodes, defined, {server for server, _ in servers}, ways, deadline)
-    known = [(path, node) for node, paths in ways.items() for path in paths if path.gives_up is not None]
-    first = min(known, key=lambda way: way[0].gives_up or 0.0, default=None)
+    storage = defined[name]
+    if storage.type != NFS and not storage.may_be_on_san:
+        raise ProtocolError(f"storage {name} is of type {storage.type}; its server can't be cut off")
+    sans = {
+        node.name: multipath.read(node, deadline(), lvm=True)
+        for node in site.nodes
+        if any(other.on(node.name) and (other is storage or other.type == ISCSI) for other in _on_sans(defined))
+    }
+    mounted = {
+        (other.name, node.name): storages.nfs_server(node, other, deadline())
+        for other in defined.values()
+        for node in site.nodes
+        if other.type == NFS and other.on(node.name)
+    }
+    # a LUN that was removed from the SAN leaves a map without a working path
+    own = {node: tuple(lun for lun in luns_of(storage, san) if lun.working) for node, san in sans.items()}
+    luns = {node: found for node, found in own.items() if found and storage.on(node)}
+    servers = {(way.server, way.port) for (of, _), way in mounted.items() if of == name} | _portals(storage, sans, luns)
+    hosts = {address for address, _ in servers}
+    lost = [
+        (node, lun) for node, san in sans.items() for lun in san.luns if lun in luns.get(node, ()) or _at(lun, hosts)
+    ]
+    silent = {key: way for key, way in mounted.items() if way.server in hosts}
+    limits = [(way.gives_up, node, way.why) for (_, node), way in silent.items() if way.gives_up is not None]
+    limits += [(seconds, node, why) for node, lun in lost for seconds, why in _patience(lun)]
+    first = min(limits, key=lambda limit: limit[0], default=None)
+    behind = {
+        name,
+        *(of for of, _ in silent),
+        *_on_luns(defined, sans, lost),
+        *_folders(site, defined, hosts, deadline),
+    }
+    drives = _drives(site, behind, deadline)
     return Served(
         name,
-        defined[name].type,
+        storage.type,
         tuple(sorted(servers)),
-        _guests(site, behind, deadline),
-        first[0].gives_up if first else None,
-        f"{first[1]} fails requests ({first[0].why})" if first else "no node fails requests",
+        tuple(dict.fromkeys(sid for sid, _, _ in drives)),
+        first[0] if first else None,
+        f"{first[1]} fails requests ({first[2]})" if first else "no node fails requests",
+        {sid: node for sid, node, _ in drives},
+        luns,
+        {node: image for _, node, drive in drives if (image := _image(storage, drive))},
+        any(volume.lun == lun for node, lun in lost for volume in sans[node].volumes),
+        tuple(sorted({node for node, lun in lost if lun.holds_root})),
     )
 
 
-def _behind(
-    nodes: Nodes,
-    defined: Mapping[str, Defined],
-    servers: set[str],
-    ways: dict[str, tuple[ServerPath, ...]],
-    deadline: Callable[[], Deadline],
-) -> set[str]:
-    """Return the other storages that hang if those servers are silent, and add the nodes' paths to them to ``ways``."""
+def _on_sans(defined: Mapping[str, Defined]) -> Iterator[Defined]:
+    return (storage for storage in defined.values() if storage.may_be_on_san)
+
+
+def _portals(storage: Defined, sans: Mapping[str, San], luns: Mapping[str, tuple[Lun, ...]]) -> set[Server]:
+    """Return the portals of the storage's target, and of other targets that lead to its LUNs."""
+    sessions = [path.session for found in luns.values() for lun in found for path in lun.paths if path.session]
+    for node, san in sans.items():
+        if storage.type == ISCSI and storage.on(node):
+            if not (own := [session for session in san.sessions if session.target == storage.target]):
+                raise ProtocolError(
+                    f"node {node} has no iSCSI session to {storage.target}, the target of {storage.name}"
+                )
+            sessions += own
+    return {session.portal for session in sessions if session.filtered}
+
+
+def _at(lun: Lun, hosts: set[str]) -> bool:
+    """Return whether the LUN has no working path besides those to these addresses."""
+    return bool(lun.working) and all(path.session and path.session.portal[0] in hosts for path in lun.working)
+
+
+def _patience(lun: Lun) -> Iterator[tuple[float, str]]:
+    """Yield after how many seconds without a path the LUN's requests fail at the earliest, and why; nothing for never.
+
+    If multipath queues, a session's recovery_tmo only says when it gets the requests back.
+    """
+    if lun.queues:
+        if not math.isinf(lun.queues):
+            yield lun.outlasts, f"{lun} has {lun.queues_by}, and paths return late; raise no_path_retry"
+        return
+    unqueued = f"multipath doesn't queue for {lun}; set no_path_retry in multipath.conf"
+    for path in lun.paths:
+        if path.session is None:
+            yield 0.0, unqueued if lun.device else f"{lun} has no multipath device that would queue"
+            continue
+        where = f"/sys/class/iscsi_session/session{path.session.number}/recovery_tmo"
+        seconds, why = storages.iscsi_patience(path.session.recovery, where)
+        if seconds is not None:
+            yield seconds, unqueued if lun.device else why
+
+
+def _on_luns(defined: Mapping[str, Defined], sans: Mapping[str, San], lost: list[tuple[str, Lun]]) -> set[str]:
+    """Return the storages that have one of these LUNs, or may have: shared LVM can be on a layer that we don't know."""
+    names = {one.name for one in defined.values() for node, lun in lost if lun in luns_of(one, sans[node])}
+    unplaced = (one for one in _on_sans(defined) if not any(luns_of(one, san) for san in sans.values()))
+    return names | {one.name for one in unplaced if lost and one.type == LVM}
+
+
+def _folders(site: Site, defined: Mapping[str, Defined], hosts: set[str], deadline: Callable[[], Deadline]) -> set[str]:
+    """Return the storages in a folder that is mounted from one of these servers."""
     names = set()
-    first = next(iter(nodes))
+    first = next(iter(site.nodes))
     mounted = {mount.target: mount for mount in storages.mounts(first.command(deadline(), "cat", "/proc/mounts"))}
     for storage in defined.values():
-        if storage.type in storages.SERVED:
-            paths = {node.name: storages.paths(node, storage, deadline()) for node in nodes if storage.on(node.name)}
-            if any(path.server in servers for node_paths in paths.values() for path in node_paths):
-                names.add(storage.name)
-                for name, node_paths in paths.items():
-                    known = ways.get(name, ())
-                    ways[name] = (*known, *(path for path in node_paths if path not in known))
-        elif storage.path:
-            below = [at for at in mounted if storage.path == at or storage.path.startswith(f"{at.rstrip('/')}/")]
-            mount = mounted[max(below, key=len)] if below else None
-            if mount is not None and mount.option("addr") in servers:
-                names.add(storage.name)
-    iscsi = any(defined[name].type == storages.ISCSI for name in names if name in defined)
-    # manually created LVM on a LUN names no base, so it may be on this server
-    lvm = [storage for storage in defined.values() if storage.type == "lvm"]
-    return names | {storage.name for storage in lvm if storage.base in names or (iscsi and storage.shared)}
+        below = [at for at in mounted if storage.path == at or storage.path.startswith(f"{at.rstrip('/')}/")]
+        if storage.path and below and mounted[max(below, key=len)].option("addr") in hosts:
+            names.add(storage.name)
+    return names
 
 
-def _guests(site: Site, behind: Iterable[str], deadline: Callable[[], Deadline]) -> tuple[str, ...]:
-    lying = []
-    for sid, row in sorted(site.cluster.guests(deadline()).items()):
-        if row.status != "stopped" and not row.template:
-            drives = site.cluster.hardware(sid, row.node, deadline()).drives
-            lying += [sid] * any(drive.storage in behind for drive in drives)
-    return tuple(lying)
+def _drives(site: Site, behind: set[str], deadline: Callable[[], Deadline]) -> list[tuple[str, str, Drive]]:
+    """Return the drives of running guests on these storages, each with its guest and node."""
+    return [
+        (sid, row.node, drive)
+        for sid, row in sorted(site.cluster.guests(deadline()).items())
+        if row.status != "stopped" and not row.template
+        for drive in site.cluster.hardware(sid, row.node, deadline()).drives
+        if drive.storage in behind
+    ]
+
+
+def _image(storage: Defined, drive: Drive) -> str:
+    """Return the file of a disk on that NFS storage (pve-storage, Plugin.pm); empty for anything else."""
+    name = drive.volume.partition(":")[2]
+    plain = storage.type == NFS and drive.storage == storage.name and not drive.medium and name.count("/") == 1
+    return f"{storage.path}/images/{name}" if plain else ""

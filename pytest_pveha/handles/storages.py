@@ -7,7 +7,6 @@ an iSCSI record only applies from the next login on (iscsiadm(8), -o update).
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final
 
@@ -18,21 +17,16 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.wire.pve_api import PveApi, api_path
 
-NFS, ISCSI = "nfs", "iscsi"
+NFS, ISCSI, LVM = "nfs", "iscsi", "lvm"
 SERVED: Final = {NFS: 2049, ISCSI: 3260}
 """Storage types whose data one machine provides to all nodes, with their default TCP ports."""
 
 HOLDS_GUESTS: Final = frozenset({"images", "rootdir"})
 """Content types of storages for the disks of VMs and containers (pvesm(1), content)."""
 
-NO_SESSIONS: Final = 21
-"""Exit status of ``iscsiadm`` if there is nothing to list (open-iscsi, iscsi_err.h: ISCSI_ERR_NO_OBJS_FOUND)."""
-
 _VOLUME = re.compile(r"(\S.*?) +\S+ +[a-z]+ +(?:-|~?\d+)(?: +\d+)? *$")
 """A line of ``pvesm list``: volume, format, type, size (approximate or missing in newer versions), and owner
 (pve-storage, CLI/pvesm.pm). An image's name may contain blanks."""
-
-_SESSION = re.compile(r"^(?:tcp|iser): \[(\d+)\] (\S+):(\d+),\S+ (\S+)", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +52,13 @@ class Defined:
     """zfspool: the ZFS pool or file system; rbd: Ceph's pool."""
     external: bool = False
     """rbd, cephfs: whether it is on another Ceph cluster than the nodes' own."""
+    group: str = ""
+    """lvm: its volume group."""
+
+    @property
+    def may_be_on_san(self) -> bool:
+        """Return whether it is iSCSI, or shared LVM. Only the nodes know what is below that."""
+        return not self.disabled and (self.type == ISCSI or (self.type == LVM and self.shared))
 
     def on(self, node: str) -> bool:
         """Return whether that node has the storage."""
@@ -160,24 +161,9 @@ def volumes(node: Node, storage: str, deadline: Deadline | None = None, content:
     return frozenset(volume[1] for volume in lines if volume is not None)
 
 
-def paths(node: Node, storage: Defined, deadline: Deadline | None = None) -> tuple[ServerPath, ...]:
-    """Return every path by which the node's kernel reaches that storage's server.
-
-    Raises:
-        ProtocolError: the storage is of another type, isn't mounted or logged in there, or the kernel's answer is
-            invalid.
-    """
-    if storage.type == NFS:
-        return (_nfs(node, storage, mounts(node.command(deadline, "cat", "/proc/mounts"))),)
-    if storage.type != ISCSI:
-        raise ProtocolError(f"storage {storage.name} is of type {storage.type}; its server can't be cut off")
-    sessions = tuple(_iscsi(node, storage, deadline))
-    if not sessions:
-        raise ProtocolError(f"node {node.name} has no iSCSI session to {storage.target}, the target of {storage.name}")
-    return sessions
-
-
-def _nfs(node: Node, storage: Defined, mounted: list[Mount]) -> ServerPath:
+def nfs_server(node: Node, storage: Defined, deadline: Deadline | None = None) -> ServerPath:
+    """Return how the node's kernel reaches the server of that NFS storage. ProtocolError if it isn't mounted."""
+    mounted = mounts(node.command(deadline, "cat", "/proc/mounts"))
     nfs_mount = next(
         (mount for mount in mounted if mount.target == storage.path and mount.type in ("nfs", "nfs4")), None
     )
@@ -215,26 +201,6 @@ def mounts(table: str) -> list[Mount]:
             source, target = (re.sub(r"\\([0-7]{3})", lambda octal: chr(int(octal[1], 8)), text) for text in fields[:2])
             mounted.append(Mount(source, target, fields[2], tuple(fields[3].split(","))))
     return mounted
-
-
-def _iscsi(node: Node, storage: Defined, deadline: Deadline | None) -> Iterator[ServerPath]:
-    line = quote("iscsiadm", "-m", "session")
-    result = node.ssh.run(line, deadline=deadline)
-    if result.exit_status not in (0, NO_SESSIONS):
-        errors = result.stderr.decode(errors="replace").strip()[:200]
-        raise ProtocolError(f"node {node.name}: `{line}` ended with status {result.exit_status}: {errors}")
-    for number, server, port, target in sessions(result.stdout.decode(errors="replace")):
-        if target == storage.target:
-            where = f"/sys/class/iscsi_session/session{number}/recovery_tmo"
-            seconds, words = iscsi_patience(node.command(deadline, "cat", where).strip(), where)
-            yield ServerPath(server, port, seconds, words)
-
-
-def sessions(text: str) -> list[tuple[int, str, int, str]]:
-    """Return number, server, port and target of each session that ``iscsiadm -m session`` lists."""
-    return [
-        (int(session[1]), session[2].strip("[]"), int(session[3]), session[4]) for session in _SESSION.finditer(text)
-    ]
 
 
 def iscsi_patience(text: str, where: str) -> tuple[float | None, str]:
@@ -284,6 +250,7 @@ def _defined(row: JsonObject) -> Defined:
         base=row.word("base", "").partition(":")[0],
         pool=row.word("pool", ""),
         external=bool(row.values.get("monhost")),
+        group=row.word("vgname", ""),
     )
 
 

@@ -273,6 +273,16 @@ def backup_server_is_known(inventory: Inventory) -> Iterator[InventoryFinding]:
         yield InventoryFinding(("backup", "pbs"), f"{has}; expected one of them")
 
 
+def storages_can_fail_over(inventory: Inventory) -> Iterator[InventoryFinding]:
+    """A storage is failed over either by commands or by an operator."""
+    for name, storage in inventory.storages.items():
+        how, where = storage.failover, ("storages", name, "failover")
+        if how is not None and how.operator is None and how.command is None:
+            yield InventoryFinding(where, "names nobody who does it; expected command or operator")
+        elif how is not None and how.operator is not None and (how.command or how.back):
+            yield InventoryFinding(where, "has an operator and a command; expected only one of them")
+
+
 def alerts_can_be_read(inventory: Inventory) -> Iterator[InventoryFinding]:
     """Alerts have one source and an objective, and the verdict has a command to go to."""
     if inventory.site.notify_verdict and not inventory.site.notify:
@@ -523,6 +533,7 @@ RULES: Final[tuple[Rule, ...]] = (
     known_names,
     one_of_each,
     services_can_fail_over,
+    storages_can_fail_over,
     tested_guests_have_ha,
     without_proxmox,
     api_is_usable,

@@ -15,8 +15,8 @@ from pytest_pveha.inventory.values import Address, GuestIdText, NodeName, Positi
 class SimulatedStorage(Block):
     """One storage of the simulated cluster."""
 
-    type: Literal["rbd", "cephfs", "nfs", "iscsi", "zfs", "lvm", "dir"]
-    """`rbd`, `cephfs`, `nfs` and `iscsi` are shared by all nodes."""
+    type: Literal["rbd", "cephfs", "nfs", "iscsi", "san", "zfs", "lvm", "dir"]
+    """`rbd`, `cephfs`, `nfs`, `iscsi` and `san` are shared by all nodes. `san` is LVM on a multipath LUN."""
     server: Address | None = None
     """NFS and iSCSI: the server. Default: 10.99.8.8."""
     soft: bool = False
@@ -27,6 +27,12 @@ class SimulatedStorage(Block):
     """NFS: `retrans`, the number of repetitions."""
     path_timeout: PositiveDuration = 120.0
     """iSCSI: `node.session.timeo.replacement_timeout`."""
+    paths: Annotated[int, Field(ge=1, le=8)] = 2
+    """SAN: the number of paths from each node, each over a NIC or HBA port of its own."""
+    fibre: bool = False
+    """SAN: Fibre Channel instead of iSCSI."""
+    no_path_retry: Annotated[int, Field(ge=0, le=10000)] | Literal["queue"] = 24
+    """SAN: for how many checks of 5 s multipath queues without a path."""
 
 
 class SimulatedReplication(Block):
@@ -69,6 +75,9 @@ def storages_spec(storages: Mapping[StorageId, SimulatedStorage]) -> list[dict[s
             "timeo": storage.timeo,
             "retrans": storage.retrans,
             "path_timeout": storage.path_timeout,
+            "paths": storage.paths,
+            "fibre": storage.fibre,
+            "no_path_retry": None if storage.no_path_retry == "queue" else storage.no_path_retry,
         }
         for name, storage in storages.items()
     ]

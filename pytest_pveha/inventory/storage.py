@@ -8,10 +8,12 @@ from typing import Annotated, Literal
 from pydantic import Field
 
 from pytest_pveha.inventory.base import Block
+from pytest_pveha.inventory.hardware import Operator
 from pytest_pveha.inventory.secrets import SecretRef
 from pytest_pveha.inventory.values import (
     Address,
     Argv,
+    Duration,
     FilePath,
     Fingerprint,
     GuestIdText,
@@ -23,6 +25,9 @@ from pytest_pveha.inventory.values import (
     StorageId,
     TokenId,
 )
+
+OUTAGE = 60.0
+"""Seconds without a working path that a controller failover is assumed to take."""
 
 
 class Ceph(Block):
@@ -135,6 +140,19 @@ class FailoverStep(Block):
     """Marks a step of the way back, after the lost room has power again."""
 
 
+class StorageFailover(Block):
+    """How a test makes the storage's other controller or server take over: by `command` or by `operator`."""
+
+    command: Argv | None = None
+    """A program on the test machine that starts the failover, and ends with 0 within two minutes."""
+    back: Argv | None = None
+    """A program that undoes it. It is repeated until it ends with 0, and must be harmless without a failover."""
+    operator: Operator | None = None
+    """The person who does both instead, with the keys of a node's `operator`."""
+    outage: Duration = OUTAGE
+    """Longest time without a working path during a failover, according to the vendor. The nodes must wait so long."""
+
+
 class SharedStorage(Block):
     """A storage that all nodes use."""
 
@@ -144,6 +162,8 @@ class SharedStorage(Block):
     """A program on the test machine that ends with 0 when all copies are in sync. No node is taken down before."""
     healthy_within: PositiveDuration = 1800.0
     """How long a test waits for that."""
+    failover: StorageFailover | None = None
+    """Allows a test to fail its controller or server over. That reaches all its users, also outside of the cluster."""
 
     @property
     def has_server(self) -> bool:

@@ -153,7 +153,7 @@ REQUIREMENTS: Final = (
     ),
     Requirement(
         "shared-storage",
-        "Guests survive a storage outage or a failover to a replica",
+        "Guests survive a storage outage, the loss of a path or controller, or a failover to a replica",
         ("storage/test_shared_storage.py", "storage/test_replication_failover.py"),
     ),
     Requirement(

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable
 
 from pytest_pveha.errors import SiteError
+from pytest_pveha.handles import multipath
 from pytest_pveha.handles.guest import Guests, Nodes
+from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.storage_server import Served
 from pytest_pveha.handles.storages import HOLDS_GUESTS
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
@@ -44,11 +47,21 @@ def at_hand(observer: Observer, nodes: Iterable[str]) -> dict[str, list[str] | N
     "Check “systemctl status pvestatd”, and “pvesm status” on the nodes",
 )
 def noticed(storage: Served, nodes: Nodes) -> Condition:
-    """A node calls the storage inactive in its own status, so that an operator sees it."""
+    """A node calls the storage inactive in its own status, so that an operator sees it.
+
+    With multipath or LVM, it calls all paths down. Its status would hang: that asks LVM, which waits for the LUN
+    (pve-storage, Storage.pm, storage_info).
+    """
     first = next(iter(nodes))
+    paths = [(lun, path) for _, lun, path in storage.paths([first.name])]
 
     def ask(observer: Observer) -> Answer:
         observer.look()
+        if paths and (storage.under_lvm or any(lun.device for lun, _ in paths)):
+            disks = {path.device for _, path in paths}
+            if up := [path for lun in multipath.read(first).luns for path in lun.working if path.device in disks]:
+                return no(f"{first.name} calls the path {up[0]} working")
+            return yes(f"{first.name} has no working path to {storage.name}")
         status = observer.site.storages.found(first.name, observer.site.clock.deadline(PATIENT)).get(storage.name)
         if status is None:
             return cant_tell(f"{first.name} does not tell of storage {storage.name}")
@@ -78,6 +91,47 @@ def active(storage: Served, nodes: Nodes) -> Condition:
         return yes(f"every node calls {storage.name} active")
 
     return Condition(f"{storage.name} is active on every node", ask)
+
+
+@expectation(
+    "storage-path-not-back",
+    "not all paths to {storage} worked again within {within:duration}",
+    "Run “multipath -ll” and “iscsiadm -m session -P 1” on the node, and read “journalctl -u multipathd -u iscsid”",
+)
+def paths_back(storage: Served) -> Condition:
+    """Every path that worked when the test began works again, even if its disk has another name now."""
+
+    def ask(observer: Observer) -> Answer:
+        observer.look()
+        for name, luns in storage.luns.items():
+            for wwid, port in _working(luns) - _working(multipath.read(observer.site.nodes[name]).luns):
+                return no(f"{name} lacks a working path of LUN {wwid}{f' to {port}' if port else ''}")
+        count = sum(path.works for _, _, path in storage.paths())
+        return yes(f"all {count} paths work" if count else f"{storage.name} has no paths to a SAN")
+
+    return Condition(f"all paths to {storage.name} work", ask)
+
+
+def _working(luns: Iterable[multipath.Lun]) -> Counter[tuple[str, str]]:
+    return Counter((lun.wwid, path.port) for lun in luns for path in lun.working)
+
+
+def left_on(guests: Guests, node: Node) -> Condition:
+    """Write what HA has done with the guests of a node that has no storage. Any answer is right."""
+
+    def ask(observer: Observer) -> Answer:
+        view = observer.look()
+        if (manager := view.manager) is None:
+            return view.unseen()
+        services = {sid: manager.services[sid] for sid in guests.sids if sid in manager.services}
+        if other := [sid for sid, one in services.items() if (one.state, one.node) != ("started", node.name)]:
+            return yes("; ".join(f"HA has {sid} {services[sid].state} on {services[sid].node}" for sid in other))
+        return yes(
+            f"HA did nothing: it calls {', '.join(services)} started on {node.name} while their disks hang. It "
+            f"doesn't watch storages, so they would hang until somebody moves them or the storage returns"
+        )
+
+    return Condition(f"what HA does with the guests of {node.name} is on record", ask)
 
 
 def errors_read(guests: Guests) -> Condition:

@@ -16,11 +16,12 @@ from pytest_pveha.faults.fault import Fault, Reach
 from pytest_pveha.faults.verbs import Broken
 from pytest_pveha.handles import bonds
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.storage_server import served
+from pytest_pveha.handles.storage_server import Served, served
 from pytest_pveha.judge.endings import REFUSED
 from pytest_pveha.observe.condition import Condition
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.planning.predictions import name_of
+from pytest_pveha.scenario.site_nodes import SiteNodes
 from pytest_pveha.selection.suite_test import SuiteTest
 from pytest_pveha.terms.finding import Finding, carried_by
 
@@ -39,9 +40,22 @@ def _restore(faults: Faults, sid: str, _: object, *, live: bool) -> AbstractCont
     return faults.guest_restored(next(guest for guest in faults.run.site.guests if guest.sid == sid), live=live)
 
 
-def _storage(faults: Faults, name: str, _: object) -> Broken:
+def _served(faults: Faults, name: str) -> tuple[Served, SiteNodes]:
     site = faults.run.site
-    return faults.storage_cut(served(site, name, lambda: site.clock.deadline(READ)))
+    return served(site, name, lambda: site.clock.deadline(READ)), SiteNodes(site, site.nodes)
+
+
+def _storage(faults: Faults, name: str, _: object, *, of_one_node: bool = False) -> Broken:
+    storage, nodes = _served(faults, name)
+    return faults.storage_cut(storage, node=nodes.busiest_on(storage) if of_one_node else None)
+
+
+def _paths(faults: Faults, name: str, _: object, *, of_one_node: bool = False) -> AbstractContextManager[object]:
+    (storage, nodes), each = _served(faults, name), ExitStack()
+    node = nodes.busiest_on(storage) if of_one_node else None
+    for link in nodes.links_to(storage, node):
+        each.enter_context(faults.storage_path_loss(storage, link, node))
+    return each
 
 
 def _bond_members(faults: Faults, name: str, _: object) -> AbstractContextManager[object]:
@@ -65,6 +79,10 @@ MAKERS: Mapping[str, tuple[Maker, str]] = {
     "test_whole_tier_restored": (partial(_restore, live=False), ""),
     "test_live_restored_beside_itself": (partial(_restore, live=True), ""),
     "test_guests_outlast_a_silent_server": (_storage, ""),
+    "test_one_node_without_storage": (partial(_storage, of_one_node=True), ""),
+    "test_loss_of_one_path": (partial(_paths, of_one_node=True), ""),
+    "test_loss_of_a_portal": (_paths, ""),
+    "test_controller_failover": (lambda faults, name, _: faults.storage_failover(_served(faults, name)[0]), ""),
     "test_bond_member_loss": (_bond_members, ""),
     "test_network_of_one_host": (_ceph_network, "network"),
     "test_loss_of_a_link_everywhere": (_link, "link"),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from functools import partial
 
 import pytest
 
@@ -72,6 +73,13 @@ def _holds_disks(_: InventoryFile, observer: Observer, storage: str) -> object:
     return _guests(observer).with_disk_on(served(site, storage, lambda: site.clock.deadline(READ)))
 
 
+def _has_paths(_: InventoryFile, observer: Observer, name: str, *, of_one_node: bool) -> object:
+    site = observer.site
+    nodes, storage = SiteNodes(site, site.nodes), served(site, name, lambda: site.clock.deadline(READ))
+    nodes.links_to(storage, nodes.busiest_on(storage) if of_one_node else None)
+    return _guests(observer).with_disk_on(storage)
+
+
 def _ring(inventory: InventoryFile, observer: Observer) -> SiteRing:
     return SiteRing.like(corosync.ring(observer.site.cluster, device=inventory.model.quorum_device is not None))
 
@@ -109,6 +117,10 @@ PRECONDITIONS: Mapping[str, Precondition] = {
     "test_a_guest_dies_meanwhile": _others_have_guests,
     "test_failover_to_a_replica": _replicas,
     "test_guests_outlast_a_silent_server": _holds_disks,
+    "test_one_node_without_storage": _holds_disks,
+    "test_controller_failover": _holds_disks,
+    "test_loss_of_one_path": partial(_has_paths, of_one_node=True),
+    "test_loss_of_a_portal": partial(_has_paths, of_one_node=False),
     "test_short_cut_resets_nobody": _short_cut,
     "test_saturated_migration_network": _short_cut,
     "test_saturated_storage_networks": _short_cut,

@@ -21,7 +21,7 @@ AFTER_BOOT = 60.0
 
 PARTS: Mapping[str, Callable[[Site], bool]] = {
     **dict.fromkeys(("site", "nodes", "bonds", "homes", "storages"), lambda site: True),
-    "storage servers": lambda site: bool(site.served),
+    **dict.fromkeys(("storage servers", "storage paths"), lambda site: bool(site.served)),
     "services": lambda site: bool(site.services),
     "ceph": lambda site: site.has_ceph,
     "backups": lambda site: site.backups is not None,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import replace
 from typing import TypeVar
 
@@ -19,6 +19,7 @@ from pytest_pveha.handles.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.layout import Ways
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
+from pytest_pveha.handles.storage_server import Served
 from pytest_pveha.healing.site_as_found import heal_site
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.judge import Measure, violations
@@ -38,6 +39,7 @@ from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.observe.watchers.canary_writes import CanaryWrites
 from pytest_pveha.observe.watchers.ceph_witness import CephWitness
 from pytest_pveha.observe.watchers.guest_ends import note_guest_ends
+from pytest_pveha.observe.watchers.storage_reads import timed
 from pytest_pveha.observe.watchers.witness import Witness
 from pytest_pveha.passes import Pass
 from pytest_pveha.readiness.check import Check
@@ -161,6 +163,10 @@ class Scenario:
         """Ask the mon on each of these nodes itself until the test is over, if there are any."""
         if nodes:
             self._watch.add_witness(MonWitness(self._observer, nodes))
+
+    def timed_reads(self, storage: Served, nodes: Iterable[Node]) -> AbstractContextManager[None]:
+        """While open, these nodes time direct reads of the storage. Put one fault inside."""
+        return timed(self._observer, storage, nodes)
 
     def hold(self, duration: str) -> None:
         """Let that much time pass, and watch: some failures come late."""

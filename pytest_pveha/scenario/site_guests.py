@@ -112,9 +112,12 @@ class SiteGuests(Guests):
             sid: self._site.cluster.hardware(sid, services[sid].node).networks for sid in self.sids if sid in services
         }
 
-    def with_disk_on(self, storage: Served) -> Guests:
-        """Return the guests that have a disk on this storage; skip the test if there are none."""
-        guests = Guests(guest for guest in self if guest.sid in storage.guests)
+    def with_disk_on(self, storage: Served, node: Node | None = None) -> Guests:
+        """Return the guests that have a disk on this storage, all or those of a node; skip the test without any."""
+        if not (storage.servers or storage.luns):
+            pytest.skip(f"not applicable: {storage.name} is on neither iSCSI nor Fibre Channel")
+        sids = storage.guests if node is None else storage.guests_on([node.name])
+        guests = Guests(guest for guest in self if guest.sid in sids)
         if not guests:
             pytest.skip(f"not proven: no HA guest of the inventory lies on {storage.name}")
         return guests

@@ -16,6 +16,7 @@ from pytest_pveha.handles.cluster import Manager
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
+from pytest_pveha.handles.storage_server import Link, Served
 from pytest_pveha.scenario.ruled_out import rule_out
 
 ASK_MONS = 15.0
@@ -132,6 +133,22 @@ class SiteNodes(Nodes):
         if not cards:
             pytest.skip(f"not applicable: {node.name} has no bond of the kernel's")
         return cards
+
+    def busiest_on(self, storage: Served) -> Node:
+        """Return the node with the most HA guests on that storage."""
+        tested = {*self._site.guests.sids}
+        return max(self, key=lambda node: len(tested.intersection(storage.guests_on([node.name]))))
+
+    def links_to(self, storage: Served, node: Node | None = None) -> list[Link]:
+        """Return that node's paths to the storage, or without a node its ports; skip the test if there aren't two."""
+        paths = [path for _, _, path in storage.paths(None if node is None else [node.name])]
+        links = list(dict.fromkeys(Link(path.port, None if node is None else path.source) for path in paths))
+        if any(lun.device and not path.port for _, lun, path in storage.paths()):
+            pytest.skip(f"not applicable: the paths to {storage.name} are neither iSCSI nor Fibre Channel")
+        if len(links) < 2 or not any(len(lun.paths) > 1 for _, lun, _ in storage.paths()):
+            lacks = f"{node.name} has no second path to {storage.name}" if node else f"{storage.name} has one portal"
+            pytest.skip(f"not applicable: {lacks if paths else f'{storage.name} is on no SAN'}")
+        return links
 
     def need_links_apart(self) -> None:
         """Skip the test as ruled out if one NIC carries every corosync link of a node."""

@@ -24,8 +24,8 @@ from pytest_pveha.selection.targets import (
 WORDS = (
     "any_bmc", "backup", "bmcs", "ceph", "even", "feeds", "guests", "links", "live_restore", "losses", "mains",
     "manual_failover", "nodes", "pbs", "proxmox", "quorum_device", "replication", "restore", "rooms", "second_link",
-    "services", "storage_network", "storages", "switch_hand", "switches", "tiebreaker", "tiebreaker_node",
-    "whole_tiers",
+    "services", "storage_failover", "storage_network", "storages", "switch_hand", "switches", "tiebreaker",
+    "tiebreaker_node", "whole_tiers",
 )  # fmt: skip
 """The arguments of the marker ``needs``."""
 
@@ -155,6 +155,8 @@ def _missing(item: pytest.Item, needs: dict[str, Any], inventory: InventoryFile)
         return "no network of the inventory that carries corosync, nor its quorum device, names its one switch"
     if needs.get("switch_hand") and (unmanned := _unmanned(item, inventory)):
         return unmanned
+    if needs.get("storage_failover") and (nobody := _no_failover(item, inventory)):
+        return nobody
     if needs.get("feeds") and not feeds(inventory):
         return "the inventory names no power feed on which a part of the nodes hangs alone"
     if needs.get("manual_failover") and not (
@@ -215,6 +217,15 @@ def _unmanned(item: pytest.Item, inventory: InventoryFile) -> str:
     ):
         return ""
     return f"the inventory names nobody who takes it off the network (switches.{name or 'NAME'}.operator)"
+
+
+def _no_failover(item: pytest.Item, inventory: InventoryFile) -> str:
+    """Return the reason to skip the test if nobody can fail its storage over; otherwise an empty string."""
+    given = getattr(getattr(item, "callspec", None), "params", {}).get("served")
+    name = given if isinstance(given, str) else "NAME"
+    if any(block.failover and name in (key, "NAME") for key, block in inventory.model.storages.items()):
+        return ""
+    return f"the inventory names no command or operator that fails the storage over (storages.{name}.failover)"
 
 
 def _no_pbs(inventory: InventoryFile) -> bool:

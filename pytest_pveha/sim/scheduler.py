@@ -131,6 +131,9 @@ class Scheduled:
     def plugged(self, plugged: bool) -> None:
         """Connect the participants to the site's network, or disconnect them."""
 
+    def fail_over(self, storage: str, *, back: bool) -> None:
+        """Let the storage's other controller take over, or give the work back."""
+
     def mains(self, node: str, on: bool | None) -> bool:
         """Switch the node's outlets unless ``on`` is None; return whether they are on."""
         del node
@@ -423,6 +426,10 @@ class Scheduler:
             on = self._site.mains(message["node"], message["on"])
             self._site.changed()
             conn.send(marshal.dumps({"re": "mains", "on": on}))
+        elif message["op"] == "failover":
+            self._catch_up()
+            self._site.fail_over(message["storage"], back=message["back"])
+            conn.send(_OK)
         elif message["op"] == "page":
             self._catch_up()
             self._site.paged(message["node"], message["text"], message["environment"])

@@ -422,6 +422,10 @@ class SimulatedSite(Scheduled):
         self._unplugged = not plugged
         self._truth("controller_network", {"plugged": plugged})
 
+    def fail_over(self, storage: str, *, back: bool) -> None:
+        if any(one.name == storage and one.served for one in self.world.storages):
+            self.world.storages.fail_over(storage, back=back)
+
     def mains(self, node: str, on: bool | None) -> bool:
         """Switch the node's outlet unless ``on`` is None; return the state that the PDU reports."""
         if on is not None:

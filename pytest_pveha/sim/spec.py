@@ -18,7 +18,7 @@ POLICIES = ("conditional", "freeze", "failover", "migrate")
 SCHEDULERS = ("basic", "static")
 AFFINITIES = ("node", "positive", "negative")
 STATES = ("started", "stopped", "disabled", "ignored")
-SERVED = ("nfs", "iscsi")
+SERVED = ("nfs", "iscsi", "san")
 """Kinds of storage that one server offers to all nodes."""
 STORAGE_KINDS = ("rbd", "cephfs", *SERVED, "zfs", "lvm", "dir")
 
@@ -247,10 +247,16 @@ class StorageSpec:
     """nfs: the number of retries until a major timeout."""
     path_timeout: float = 120.0
     """iscsi: node.session.timeo.replacement_timeout, seconds until a lost path's requests fail."""
+    paths: int = 2
+    """san: the paths from each node."""
+    fibre: bool = False
+    """san: whether they are Fibre Channel, not iSCSI."""
+    no_path_retry: int | None = 24
+    """san: the checks for which multipath queues without a path; None: for ever."""
 
     def __post_init__(self) -> None:
         _known(f"storage {self.name}: kind", self.kind, STORAGE_KINDS)
-        if self.kind in SERVED and not self.server:
+        if self.kind in SERVED and self.kind != "san" and not self.server:
             raise ValueError(f"storage {self.name}: {self.kind} needs the address of its server")
 
     @property

@@ -25,6 +25,7 @@ from pytest_pveha.inventory.hardware import Operator, Switch
 from pytest_pveha.inventory.power import controls
 from pytest_pveha.inventory.rules import named_switches
 from pytest_pveha.inventory.simulated import served_probes, speaks_tls
+from pytest_pveha.inventory.storage import StorageFailover
 from pytest_pveha.inventory.workload import Probe
 from pytest_pveha.record.open_runs import open_runs
 from pytest_pveha.sim_client.clock import SiteClock, stop_site
@@ -178,6 +179,10 @@ def _completed(inventory: InventoryFile, runtime: Path, described: dict[str, Any
             for guest in inventory.model.guests
         ],
     }
+    if failovers := {name: block.failover for name, block in inventory.model.storages.items() if block.failover}:
+        extra["storages"] = {
+            name: {"failover": _failover(inventory, how, name, runtime)} for name, how in failovers.items()
+        }
     if inventory.model.services:
         extra["services"] = {
             name: {"probes": _probes(inventory, service.probes, described["services"][name], tls=False)}
@@ -248,6 +253,14 @@ def _operator(inventory: InventoryFile, named: Operator | None, place: str, runt
         return {}
     who = named.who if named is not None else "the simulated operator"
     return {"operator": {"who": who, "page": _program("pager", runtime, place)}}
+
+
+def _failover(inventory: InventoryFile, how: StorageFailover, storage: str, runtime: Path) -> dict[str, Any]:
+    """Return the simulated site's means in place of the inventory's, which would reach a real storage."""
+    if how.operator is not None:
+        return _operator(inventory, how.operator, storage, runtime)
+    program = _program("controller", runtime, storage)
+    return {"command": [*program, "over"], "back": [*program, "back"]}
 
 
 def _program(name: str, runtime: Path, node: str) -> list[str]:

@@ -24,6 +24,7 @@ READS = re.compile(
     r"|corosync-cmapctl( -g| -m stats| runtime\S+)|corosync-cfgtool -[sn]$|corosync-quorumtool -s$"
     r"|systemctl (is-active|is-enabled|show|cat)|systemd-analyze .*verify|udevadm (info|test-builtin)"
     r"|journalctl (?!.*--(vacuum|rotate|flush|sync))|chronyc .*sources"
+    r"|lsblk|pidof|pvs --readonly|multipathd show|iscsiadm -m session -P 3$"
     r"|ip (-\w+ )*(addr|link|neigh|route) (show|get)"
     r"|ceph (--\S+ \d+ )*(status|health|df|fs dump"
     r"|osd (dump|df|tree|crush rule dump|crush dump)|pg (ls|dump)|quorum_status|(tell mon\S+ )?config get)"
@@ -35,8 +36,8 @@ RICH = {"ceph": {}, "backup": {"storage": "pbs1"}, "quorum_device": {"host": "10
 PLAYED = {
     "links": 2,
     "bonds": {"bond0": {"members": ["eno1", "eno2"], "mode": "active-backup", "carries": ["guest"]}},
-    "storages": {"vault": {"type": "nfs"}, "local-zfs": {"type": "zfs"}},
-    "guests": [{"id": "vm:101", "storage": "local-zfs"}, {"id": "vm:102", "storage": "vault"}],
+    "storages": {"san": {"type": "san"}, "vault": {"type": "nfs"}, "local-zfs": {"type": "zfs"}},
+    "guests": [{"id": "vm:101", "storage": "local-zfs"}, {"id": "vm:103", "storage": "san"}],
     "replication": [{"guest": "vm:101", "target": "pve2"}, {"guest": "vm:101", "target": "pve3"}],
     "token_acl": {},  # so that no refusal hides a request
 }

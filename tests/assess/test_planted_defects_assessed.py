@@ -26,6 +26,7 @@ NOT_IN_THE_CLUSTER = {
 
 ABOUT_THE_TEST = {
     "iscsi-path-timeout-short": "it matters only for the length of a test's cut",
+    "san-queueing-short": "the test is refused for its cut; the check of queueing warns under its own code",
     "guest-paused": "a paused guest without HA is no problem, unless a test has to restore it",
     "backup-running": "a backup is no problem; a test waits for it",
     "controller-is-a-guest": "it is about the machine that runs the tests",
@@ -50,7 +51,7 @@ OTHER_CODES = {
 
 def without_a_fault(catch: Catch) -> bool:
     """Return whether a readiness test finds the defect, or the gate or the interlock refuses a test for it."""
-    reads = any(word in catch.test for word in ("/readiness/", "_ready", "test_bonds"))
+    reads = any(word in catch.test for word in ("/readiness/", "_ready", "test_paths_are", "test_bonds"))
     return catch.test.startswith("suites/") and (reads or catch.verdict == "not proven")
 
 

@@ -268,3 +268,15 @@ def test_live_guest_restored(guest, faults, in_force):
 def test_storage_cut(served, faults, in_force):
     """A storage's server is silent."""
     in_force(faults.storage_cut(served))
+
+
+@breaks("storage-path-loss", blast="the guests of a storage")
+def test_storage_path_loss(served, nodes, faults, in_force):
+    """No node reaches one port of a SAN."""
+    in_force(faults.storage_path_loss(served, nodes.links_to(served)[0]))
+
+
+@breaks("storage-failover", blast="the guests of a storage")
+def test_storage_failover(served, faults, in_force):
+    """A SAN's other controller serves everything."""
+    in_force(faults.storage_failover(served))

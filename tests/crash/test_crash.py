@@ -39,13 +39,14 @@ from pytest_pveha.inventory import load
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.snapshot import Snapshot, differences, take
 from pytest_pveha.readiness.checks import run_checks
+from pytest_pveha.readiness.storage_paths import paths_work
 from pytest_pveha.record.journal import Line, read
 from pytest_pveha.record.open_runs import open_faults
 from pytest_pveha.sim_client.clock import plug_controller
 from pytest_pveha.sim_client.process import attach, runtime_directory
 from pytest_pveha.wire import ipmi
 from tests.proof import in_turn, keep
-from tests.storage_sites import NFS, STORAGES
+from tests.storage_sites import FAILS_OVER, FIBRE, NFS, SAN, STORAGES
 
 HERE = Path(__file__).parent
 SUITE = HERE / "struck_suite.py"
@@ -53,8 +54,9 @@ LINES = ("fault.plan", "fault.arm", "fault.inject", "fault.effect", "fault.heal"
 WAYS = ("kill", "kill-both", "abandoned", "sigterm", "ctrl-c", "exception", "disk-full", "unplugged")
 OF_CEPH = ("osd-killed", "osd-lost", "ceph-network-cut", "noout")
 NO_BMCS: dict[str, Any] = {"bmcs": [{"state": "absent"}], "boot_seconds": 60}
-OTHER_MEANS = ("kernel-crash@pdu", "daemon-killed@none", "room-power-cut@pdu")
-"""Faults that are undone in another way on nodes without BMCs."""
+ON_FIBRE = ("storage-path-loss@fibre", "storage-cut@fibre")
+OTHER_MEANS = ("kernel-crash@pdu", "daemon-killed@none", "room-power-cut@pdu", *ON_FIBRE)
+"""Faults that are undone in another way on nodes without BMCs, or on Fibre Channel."""
 PLAYED: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
     "isolation": ({}, NO_BMCS),
     "kernel-crash@pdu": ({}, {**NO_BMCS, "pdus": True}),
@@ -74,11 +76,14 @@ PLAYED: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
     "qdevice-loss": ({"quorum_device": {"host": "10.99.9.9", "algorithm": "lms"}}, {}),
     **dict.fromkeys(("room-power-cut", "feed-cut", "room-cut", "switch-loss", "switch-pulled"), (BLOCKS, STRETCHED)),
     "storage-cut": (STORAGES, NFS),
+    "storage-path-loss": (STORAGES, SAN),
+    **dict.fromkeys(ON_FIBRE, (STORAGES, FIBRE)),
+    "storage-failover": (FAILS_OVER, SAN),
 }
 """What the site of a fault must have: blocks of the inventory, and keys of its simulator."""
 OFTEN = ("power-cut", "partition", "daemons-frozen", "maintenance", "guest-restored", "osd-killed", "cord-pulled")
 """Faults that every test run interrupts: each is undone in another way."""
-BY_HAND = ("cord-pulled", "switch-pulled")
+BY_HAND = ("cord-pulled", "switch-pulled", "storage-failover")
 """No node can undo it: without us and the supervisor the victim stays off."""
 ASKED = {"cord-pulled": ("ask/pull", "ask/plug"), "switch-pulled": ("ask/take", "ask/back")}
 """Lines besides, at which a person may be on the way to do what the run that is struck has asked."""
@@ -273,6 +278,7 @@ def assert_healthy(here: Place, inventory: Path, run: Struck, *, recorded: bool 
     with looking(inventory) as observer:
         observer.site.clock.sleep(BOOTED)
         assert [finding.to_json() for finding in run_checks(observer) if finding.answer.verdict != "yes"] == []
+        assert not observer.site.served or paths_work.ask(observer).verdict == "yes"
         assert differences(run.found, take(observer)) == []
         assert left_on(observer) == []
     assert trouble(here.truth, run.found) == []

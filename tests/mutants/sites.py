@@ -6,7 +6,7 @@ from typing import Any
 
 import stretched_site as stretched
 
-from tests.storage_sites import ISCSI, NFS, REPLICATED, STORAGES, ZFS
+from tests.storage_sites import FAILS_OVER, ISCSI, NFS, REPLICATED, SAN, STORAGES, ZFS
 
 Played = tuple[dict[str, Any], dict[str, Any]]
 """What a site has that differs from the default inventory: whole blocks, and keys of the block ``simulator``."""
@@ -178,6 +178,7 @@ SITES: dict[str, Played] = {
     ),
     "nfs": played(STORAGES, NFS),
     "iscsi": played(STORAGES, ISCSI),
+    "san": played(FAILS_OVER, SAN),
     "replicas": played(REPLICATED, ZFS),
     "two rooms": played(stretched.BLOCKS, stretched.PLAYED),
     "two rooms by hand": played(stretched.BY_HAND, stretched.PLAYED_BY_HAND),

@@ -457,7 +457,15 @@ SWITCH = "tests/unit/faults/test_switches.py"
 ISOLATED = "tests/unit/faults/test_isolation.py"
 BOND = "tests/unit/faults/test_bonds.py"
 CEPH = "tests/unit/faults/test_ceph.py::test_what_could_go_wrong_is_not_begun"
+SAN = "tests/unit/faults/test_storage_paths.py"
 ELSEWHERE = {
+    **dict.fromkeys(
+        ("storage.py: is down already", "storage.py:storage_cut"), f"{SAN}::test_a_cut_that_would_do_harm_is_refused"
+    ),
+    **dict.fromkeys(
+        ("storage_paths.py:preflight", "storage_paths.py:storage_path_loss"), f"{SAN}::test_the_last_path_is_not_taken"
+    ),
+    "storage_paths.py:storage_failover": f"{SAN}::test_a_failover_that_would_do_harm_is_refused",
     "slow_network.py:_refuse": "tests/sim/test_slow_networks.py::test_a_slow_network_is_refused",
     "saturation.py:_refuse": "tests/sim/test_slow_networks.py::test_a_full_network_is_refused",
     **dict.fromkeys(

@@ -40,7 +40,7 @@ def test_the_tools_print_what_is() -> None:
     )
     (mount,) = (one for one in storages.mounts(typed(site, "cat /proc/mounts")) if one.type == "nfs4")
     assert storages.nfs_patience(mount)[0] == 30.0
-    assert storages.sessions(typed(site, "iscsiadm -m session"))[0][1:3] == ("10.99.7.8", 3260)
+    assert typed(site, "iscsiadm -m session").startswith("tcp: [1] 10.99.7.8:3260,1 iqn.")
     assert "replacement_timeout = 120\n" in typed(site, "iscsiadm -m node -o show")
     assert "/mnt/pve/vault" in typed(site, "findmnt -t nfs,nfs4")
     (copy,) = replication.parsed(typed(site, "zfs list -H -p -t snapshot -o name,creation", "pve2"))

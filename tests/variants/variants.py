@@ -28,7 +28,7 @@ from warm_start import LIMIT
 from whole_run import ROOT, Outcome
 
 from tests.mutants.sites import MEMBERS, SERVICES
-from tests.storage_sites import ISCSI, PLAIN_ZFS, REPLICATED, STORAGES
+from tests.storage_sites import FAILS_OVER, FIBRE, ISCSI, PLAIN_ZFS, REPLICATED, SAN, STORAGES
 
 SUITES = ROOT / "suites"
 EVERY = ""
@@ -44,6 +44,10 @@ RESTORE = "backup/test_restore.py::test_restored_beside_itself"
 LIVE = "backup/test_restore.py::test_live_restored_beside_itself"
 WHOLE_TIER = "backup/test_restore.py::test_whole_tier_restored"
 SILENT = "storage/test_shared_storage.py::test_guests_outlast_a_silent_server"
+ONE_PATH, PORTAL, CONTROLLER, NO_STORAGE = (
+    f"storage/test_shared_storage.py::test_{name}"
+    for name in ("loss_of_one_path", "loss_of_a_portal", "controller_failover", "one_node_without_storage")
+)
 FAILOVER = "storage/test_replication_failover.py::test_failover_to_a_replica"
 RESTARTS = f"{ROLLING}::test_rolling_restart_of_ha"
 
@@ -56,6 +60,8 @@ SAID_ON_SITE = {
     "on": "guests are on some nodes",
     "idle": "guests are on some nodes",
     "bond_members": "bonds",
+    "with_disk_on": "the storage's type",
+    "links_to": "the storage's type",
     "need_links_apart": "links",
     "_made": "the blocks that a readiness check reads",
     "other_node_for": "rules",
@@ -157,7 +163,11 @@ class Variant:
         if "ceph" not in self.blocks:
             absent |= set(CEPH_SUITES)
         if "storages" not in self.blocks:
-            absent.add(SILENT)
+            absent |= {SILENT, NO_STORAGE}
+        if self.simulator.get("storages", {}).get("vault", {}).get("type") != "san":
+            absent |= {ONE_PATH, PORTAL}
+        if "failover" not in self.blocks.get("storages", {}).get("vault", {}):
+            absent.add(CONTROLLER)
         if "replication" not in self.blocks:
             absent.add(FAILOVER)
         votes = count + (0 if device is None else count - 1 if device.get("algorithm") == "lms" else 1)
@@ -466,6 +476,8 @@ VARIANTS: Sequence[Variant] = (
     Variant("ceph-stretched", *stretched_ceph(), quick=NETWORK.format("cluster")),
     Variant("on-nfs", STORAGES, {"storages": {"vault": {"type": "nfs", "server": "nas.example.org"}}}, quick=SILENT),
     Variant("on-iscsi", STORAGES, ISCSI, quick=SILENT),
+    Variant("on-multipath", FAILS_OVER, SAN, quick=ONE_PATH),
+    Variant("on-fibre-channel", STORAGES, FIBRE, quick=NO_STORAGE),
     Variant(
         "services-and-a-slow-guest",
         {"guests": [*guests("pve1", "pve2"), SLOW_GUEST, *MEMBERS], "services": SERVICES},

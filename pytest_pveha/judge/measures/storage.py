@@ -1,13 +1,15 @@
 """What a failover to a replica lost, and whether requests failed while a storage was away.
 
-Method: docs/explanation/method.md, "Replicas".
+Method: docs/explanation/method.md, "Replicas" and "Storage paths".
 """
 
 from __future__ import annotations
 
+import math
 import re
-from collections.abc import Iterable, Mapping
-from typing import Any
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import Any, Protocol
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.incident import effect_of
@@ -17,10 +19,11 @@ from pytest_pveha.judge.registry import UNWATCHED, Definition, HasName, HasSid, 
 from pytest_pveha.judge.watched import answered_since
 from pytest_pveha.record.kinds import Seen
 from pytest_pveha.terms.guest_id import GuestId
-from pytest_pveha.terms.placement import seen_name
+from pytest_pveha.terms.placement import node_in, seen_name
 
 Params = Mapping[str, Any]
 
+UNTIMED = "unknown"
 _YEAR = 365 * 86400.0
 
 
@@ -130,6 +133,84 @@ def failed_requests(guests: Iterable[HasSid]) -> Measure:
     if chosen:
         return Measure(guests=chosen)
     return Measure(params={UNWATCHED: "none of the guests it is about is a VM"})
+
+
+class Timed(HasName, Protocol):
+    """A storage, and whether it has a device or an image that nodes can read."""
+
+    @property
+    def is_readable(self) -> bool: ...
+
+
+def _unless_timed(storage: Timed) -> dict[str, str]:
+    return {} if storage.is_readable else {UNWATCHED: f"no running guest has an image on {storage.name} to read from"}
+
+
+def _of_nodes(test: TestFacts, what: str, storage: str) -> Sequence[Seen]:
+    """Return what each node's timed reads showed in each fault. Raises Inconclusive if there is nothing."""
+    rows = test.told(f"{what}/{storage}@")
+    if not any(row.new != UNTIMED for row in rows):
+        raise Inconclusive(rows[0].source if rows else f"no node timed its reads of {storage}")
+    return rows
+
+
+def judge_storage_stall(test: TestFacts, subject: str, params: Params) -> Measured:
+    """Return the longest time in which a node's request to the storage hung.
+
+    It has no upper bound if a node wasn't timed, or if the site had to end the stall and only our heal did.
+    """
+    heals = [fault.heal_at for fault in test.faults if fault.heal_at is not None] if params.get("unaided") else []
+    stalls: list[tuple[float, float, str]] = []
+    for row in _of_nodes(test, "storage_stall", subject):
+        where = f"on {node_in(row.what)}"
+        if (bounds := re.fullmatch(r"([0-9]{1,9}\.[0-9]+) to ([0-9]{1,9}\.[0-9]+|inf)", row.new)) is None:
+            stalls.append((0.0, math.inf, row.source))
+        elif any(row.low + 2 * SECOND < heal < row.high for heal in heals):
+            stalls.append((float(bounds[1]), math.inf, f"{where} it lasted until the fault was undone"))
+        else:
+            stalls.append((float(bounds[1]), float(bounds[2]), where))
+    low, (_, high, about) = max(stalls)[0], max(stalls, key=lambda stall: stall[1])
+    if math.isinf(high):
+        return Measured(None, low, None, "s", about=about)
+    return Measured(round((low + high) / 2, 2) if high - low < 5 else None, low, high, "s", about=about)
+
+
+@Definition(
+    judge_storage_stall,
+    "s",
+    above="requests to storage {subject} hung for {value} (objective: {objective})",
+    title="longest wait for a request",
+    remedy="Check fast_io_fail_tmo in multipath.conf, the noop_out timers in iscsid.conf, and the server's own log",
+)
+def storage_stall(storage: Timed, *, unaided: bool = True) -> Measure:
+    """The longest time in which a node's request to the storage hung, in seconds. Needs ``run.timed_reads``.
+
+    Args:
+        unaided: the site must end the stall while the fault lasts.
+    """
+    return Measure(subject=storage.name, params={"unaided": unaided, **_unless_timed(storage)})
+
+
+def judge_failed_reads(test: TestFacts, subject: str, params: Params) -> Measured:
+    """Return how many of the nodes' timed reads failed."""
+    del params
+    rows = _of_nodes(test, "failed_reads", subject)
+    counts = [int(row.new) for row in rows if row.new.isdigit()]
+    where = ", ".join(sorted({node_in(row.what) for row in rows if row.new != "0"}))
+    found = counted(sum(counts), sum(counts) if len(counts) == len(rows) else None)
+    return replace(found, about=where and f"on {where}")
+
+
+@Definition(
+    judge_failed_reads,
+    "count",
+    above="{value} reads of storage {subject} failed, so guests can get errors and go read-only",
+    title="failed reads",
+    remedy="Let the nodes wait for the storage: no_path_retry in multipath.conf, or a hard NFS mount",
+)
+def failed_reads(storage: Timed) -> Measure:
+    """How many of the nodes' own reads of the storage failed. Needs ``run.timed_reads``."""
+    return Measure(subject=storage.name, params=_unless_timed(storage))
 
 
 def judge_restarts(test: TestFacts, subject: str, params: Params) -> Measured:

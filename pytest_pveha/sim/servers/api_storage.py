@@ -67,6 +67,8 @@ def _configured(world: World, storage: Storage) -> dict[str, Any]:
                 "portal": storage.spec.host,
                 "target": f"iqn.2003-01.example:{storage.name}",
             }
+        case "san":
+            known |= {"vgname": storage.name}
         case "rbd":
             known |= {"pool": storage.name, "krbd": 0}
         case "cephfs":

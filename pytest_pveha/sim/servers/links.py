@@ -9,6 +9,7 @@ from typing import Any
 
 from pytest_pveha.sim.servers.facts import Facts
 from pytest_pveha.sim.spec import BondSpec
+from pytest_pveha.sim.world import sans
 from pytest_pveha.sim.world.ceph.wires import CARDS
 
 FOLDER = "/proc/net/bonding/"
@@ -74,6 +75,10 @@ def links_with_addresses(facts: Facts) -> list[dict[str, Any]]:
     if ceph is not None:
         for kind in ceph.network.kinds:
             addresses[ceph.network.address(node.name, kind)] = carried.get(f"ceph_{kind}", CARDS[kind])
+    for number in range(
+        max((one.spec.paths for one in facts.world.storages if one.san and not one.spec.fibre), default=0)
+    ):
+        addresses[f"{sans.network(number)}.{10 + node.nodeid}"] = ask("san_card", f"ens1f{number}", node, number)
     addresses.setdefault(facts.world.network.management(node), "vmbr0")
 
     def row(name: str) -> dict[str, Any]:

@@ -9,6 +9,7 @@ import re
 from dataclasses import dataclass
 
 from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.luns import READS, read_log, sessions
 from pytest_pveha.sim.servers.storage_facts import EXPORT
 
 
@@ -24,17 +25,6 @@ class Mount:
     @property
     def line(self) -> str:
         return f"{self.source} {self.target} {self.kind} {self.options} 0 0\n"
-
-
-@dataclass(frozen=True, slots=True)
-class Session:
-    """An iSCSI session; ``recovery``: seconds until a lost path's requests fail."""
-
-    number: int
-    target: str
-    portal: str
-    recovery: float
-    logged_in: bool
 
 
 def mounts(facts: Facts) -> list[Mount]:
@@ -53,25 +43,12 @@ def mounts(facts: Facts) -> list[Mount]:
     return mounted
 
 
-def sessions(facts: Facts) -> list[Session]:
-    """Return the iSCSI sessions, one for each storage."""
-    served = [storage for storage in facts.world.storages if storage.kind == "iscsi"]
-    return [
-        Session(
-            number,
-            f"iqn.2003-01.example:{storage.name}",
-            f"{storage.spec.server}:3260",
-            storage.gives_up or 0.0,
-            facts.world.storages.reaches(facts.node, storage),
-        )
-        for number, storage in enumerate(served, 1)
-    ]
-
-
 def content(facts: Facts, path: str) -> str | None:
     """Return the content of a kernel file about mounts and sessions, or None."""
     if path in ("/proc/mounts", "/proc/self/mounts", "/etc/mtab"):
         return "".join(mount.line for mount in mounts(facts))
+    if path == READS:
+        return read_log(facts)
     if match := re.fullmatch(r"/sys/class/iscsi_session/session(\d+)/(recovery_tmo|state|targetname)", path):
         chosen = next((session for session in sessions(facts) if session.number == int(match[1])), None)
         if chosen is None:

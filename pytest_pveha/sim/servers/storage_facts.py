@@ -29,6 +29,7 @@ TYPES = {
     "cephfs": Type("cephfs", "vztmpl,iso,backup"),
     "nfs": Type("nfs", "images,rootdir,iso"),
     "iscsi": Type("iscsi", "images"),
+    "san": Type("lvm", "images,rootdir"),
     "zfs": Type("zfspool", "images,rootdir"),
     "lvm": Type("lvmthin", "images,rootdir"),
     "dir": Type("dir", "images,vztmpl,snippets,backup,rootdir,iso"),

@@ -18,8 +18,12 @@ _PLUG = re.compile(r"put ALL (?:its )?power cables(?: of (\S+))? in again")
 _RESET = re.compile(r"press the reset button of (\S+)")
 _TAKE_OFF = re.compile(r"take switch (.+?) off the network now")
 _PUT_BACK = re.compile(r"put switch (.+?) back on the network")
+_FAIL_OVER = re.compile(r"(fail|give) storage (\S+) (?:over|back) to its")
 _TYPE = re.compile(r"\bon (\S+) type: ([^\n]+)")
-_TASKS = {"pull": _PULL, "plug": _PLUG, "reset": _RESET, "take off": _TAKE_OFF, "put back": _PUT_BACK, "type": _TYPE}
+_TASKS = {
+    "pull": _PULL, "plug": _PLUG, "reset": _RESET, "take off": _TAKE_OFF, "put back": _PUT_BACK, "type": _TYPE,
+    "fail over": _FAIL_OVER,
+}  # fmt: skip
 """The tasks that they may be given."""
 _ANSWER = re.compile(r"then type: pveha (answer) (\S+) (\S+) (done)", re.IGNORECASE)
 
@@ -62,6 +66,8 @@ class OperatorAtWork:
             world.switches.set(world.points.ask("unplugged_switch", switch[1]), up=False)
         elif switch := _PUT_BACK.search(text):
             world.switches.restore()
+        elif storage := _FAIL_OVER.search(text):
+            world.storages.fail_over(storage[2], back=storage[1] == "give")
         elif (step := _TYPE.search(text)) and world.points.ask("operator_types", True, step[2]):
             world.truth("typed", {"node": step[1], "line": step[2]})
             self._shell(step[1], step[2])

@@ -12,12 +12,14 @@ over TCP); iscsid.conf, node.session.timeo.replacement_timeout; TCP sends again 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.spec import SERVED, StorageSpec
 from pytest_pveha.sim.world.model import Guest, Node
+from pytest_pveha.sim.world.sans import San
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.world.cluster import Cluster
@@ -35,6 +37,18 @@ _LOGIN = (0.5, 2.5)
 """Seconds until iscsid, which retries every few, has logged in again."""
 _FAILED = 3
 """Failed requests after which a guest's file system becomes read-only."""
+_FAILOVER = 20.0
+"""Seconds in which a storage serves nobody while its other controller or server takes over."""
+
+
+@dataclass(slots=True)
+class Wait:
+    """A time (ns) in which a node's requests to a storage weren't answered."""
+
+    since: int
+    until: int | None = None
+    failed: int | None = None
+    """From when they failed."""
 
 
 class Storage:
@@ -47,6 +61,7 @@ class Storage:
         self.kind = spec.kind
         self.shared = spec.shared
         self.served = spec.kind in SERVED
+        self.san: San | None = None
         self.server_up = True
         """Whether its server runs."""
         self.stale: set[str] = set()
@@ -109,6 +124,10 @@ class Storages:
         self._rng = world.rng("storages")
         self._named = {name: Storage(world, spec) for name, spec in world.spec.every_storage.items()}
         self._served = [storage for storage in self._named.values() if storage.served]
+        for storage in self._served:
+            if storage.kind == "san":
+                storage.san = San(world, storage.spec, self.follow, partial(self.fail_requests, storage))
+        self._waits: dict[tuple[str, str], list[Wait]] = {}
         self._silent: dict[tuple[str, str], int] = {}
         """When the path of a (storage, node) was lost."""
         self._unheard: dict[tuple[str, str], int] = {}
@@ -173,10 +192,27 @@ class Storages:
         self._world.truth("storage_server", {"storage": name, "up": True})
         self.follow()
 
+    def fail_over(self, name: str, *, back: bool = False) -> None:
+        """Let the storage's other controller or server take over, or give the work back without a pause."""
+        storage = self._named[name]
+        if storage.san is not None:
+            storage.san.failed_over = not back
+        if not back:
+            self.server_dies(name)
+            seconds = self._world.points.ask("failover_seconds", _FAILOVER, storage)
+            self._world.timeline.after(seconds, partial(self.server_returns, name), f"{name} has failed over")
+        self.follow()
+
+    def waits(self, name: str, node: Node) -> list[Wait]:
+        """Return when the node's requests to that storage weren't answered."""
+        return self._waits.setdefault((name, node.name), [])
+
     def reaches(self, node: Node, storage: Storage) -> bool:
         """Return whether the storage's server answers the node now."""
         if not storage.served:
             return True
+        if storage.san is not None:
+            return node.running and storage.san.flows(node)
         reached = self._world.network.reaches(node, storage.spec.server, port=PORTS[storage.kind])
         return storage.server_up and reached
 
@@ -187,7 +223,7 @@ class Storages:
 
     def hangs(self, node: Node) -> float:
         """Return the seconds that the node waits for silent servers when it asks for the status of all storages."""
-        patience = {"nfs": 10.0, "iscsi": 2.0}  # NFSPlugin.pm, ISCSIPlugin.pm: check_connection
+        patience = {"nfs": 10.0, "iscsi": 2.0, "san": 30.0}  # NFSPlugin.pm, ISCSIPlugin.pm: check_connection; vgs hangs
         return sum(patience[storage.kind] for storage in self._served if not self.reaches(node, storage))
 
     def follow(self) -> None:
@@ -198,7 +234,10 @@ class Storages:
         for storage in self._served:
             for node in self._world.nodes.values():
                 path = (storage.name, node.name)
+                if storage.san is not None:
+                    storage.san.follow(node, array_runs=storage.server_up)
                 if not node.running:
+                    self._waits.pop(path, None)
                     storage.stale.discard(node.name)
                     self._silent.pop(path, None)
                     self._unheard.pop(path, None)
@@ -215,6 +254,7 @@ class Storages:
         if path in self._silent:
             return  # the path wasn't back yet
         since = self._silent[path] = self._world.timeline.now
+        self.waits(storage.name, node).append(Wait(since))
         for guest in self._on(storage, node):
             self._open(self._stalls, guest)
         patience = storage.gives_up
@@ -233,6 +273,8 @@ class Storages:
 
     def _until_back(self, path: tuple[str, str], storage: Storage) -> float:
         """Return the seconds until the node notices that the server answers again."""
+        if storage.san is not None:
+            return 0.0
         if storage.kind == "iscsi":
             return self._rng.uniform(*_LOGIN)
         away, again, step = (self._world.timeline.now - self._silent[path]) / SECOND, _RTO, _RTO
@@ -246,6 +288,7 @@ class Storages:
             return
         del self._silent[path]
         storage, node = self._named[path[0]], self._world.nodes[path[1]]
+        self._waits[path][-1].until = self._world.timeline.now
         self._world.points.tell("storage_back", storage, node)
         for guest in self._on(storage, node):
             self._close(self._stalls, guest)
@@ -258,9 +301,16 @@ class Storages:
 
     def give_up(self, storage: Storage, node: Node, since: int) -> None:
         """Let requests fail that have hung since that moment (ns)."""
+        for wait in self.waits(storage.name, node):
+            if (wait.since, wait.until, wait.failed) == (since, None, None):
+                wait.failed = self._world.timeline.now - 1
         for guest in self.hung(storage, node, since):
             self._close(self._stalls, guest)
             self._refuse(guest, node)
+
+    def fail_requests(self, storage: Storage, node: Node) -> None:
+        """Let the requests fail that hang on the node now."""
+        self.give_up(storage, node, self._silent.get((storage.name, node.name), -1))
 
     def _refuse(self, guest: Guest, node: Node) -> None:
         if not self._is_open(self._refusals, guest):

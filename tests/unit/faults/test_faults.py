@@ -35,6 +35,7 @@ from pytest_pveha.faults.saturation import Saturation
 from pytest_pveha.faults.shutdown import CleanPowerOff, CleanReboot
 from pytest_pveha.faults.slow_network import SlowNetwork
 from pytest_pveha.faults.storage import StorageCut
+from pytest_pveha.faults.storage_paths import StorageFailover, StoragePathLoss
 from pytest_pveha.faults.switches import SwitchPulled
 from pytest_pveha.faults.verbs import verb
 from pytest_pveha.inventory import FAULT_KINDS
@@ -113,6 +114,8 @@ SAMPLES: tuple[Fault, ...] = (
         ((0, 1.0), (1, 0.5)), mon=True, cidr="10.2.0.0/24", guests=("vm:101",),
     ),
     NooutSet("n1"),
+    StoragePathLoss("pveha-0a1b2c3d-path-1", ("n1",), "san", "0x51", (), (("n1", "sdb"),), (("n1", "sdb"),), (), 30.0),
+    StorageFailover("san", "storage-failover-1", ("n1",), (("10.0.7.7", 3260),), (("n1", "sdb"),), (), ("vm:1",)),
     StorageCut("pveha-0a1b2c3d-storage-cut-1", ("n1", "n2"), "nfs", (("10.0.7.7", 2049),), ("vm:1",), 30.0, 43.0, None),
 )  # fmt: skip
 

@@ -83,10 +83,17 @@ def test_how_long_a_map_queues(queueing: str, features: str, seconds: float) -> 
     assert read(listed=maps(queueing, features)).luns[0].queues == seconds
 
 
-@pytest.mark.parametrize(("disks", "listed"), [(MAPPED, maps()), (DISKS, None)], ids=["bypassed", "no multipath"])
-def test_lvm_on_one_path_has_no_multipath_device(disks: str, listed: str | None) -> None:
-    (lun,) = read(disks, listed, "/dev/sdc").of_group("san")
+@pytest.mark.parametrize(
+    ("disks", "listed", "volume"),
+    [(MAPPED, maps(), "/dev/mapper/lun"), (DISKS, None, "/dev/sdc"), (DISKS, None, "")],
+    ids=["map added later", "no multipath", "hidden by pvs"],
+)
+def test_lvm_on_one_path_has_no_multipath_device(disks: str, listed: str | None, volume: str) -> None:
+    """The kernel tells where the volumes are, whatever ``pvs`` says."""
+    san = read(f"{disks}/dev/mapper/san-vm--101--disk--0 dm-7 sdc lvm   \n", listed, volume)
+    (lun,) = san.of_group("san")
     assert (lun.wwid, lun.device, lun.queues, len(lun.paths)) == ("36001", "", 0, 2)
+    assert [one.name for one in san.volumes if one.lun] == ["/dev/sdc"]
 
 
 def test_lvm_on_drbd_is_on_no_lun() -> None:

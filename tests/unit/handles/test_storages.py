@@ -64,19 +64,6 @@ def test_a_soft_mount_that_does_not_say_is_no_answer() -> None:
         storages.nfs_patience(mount(how="soft", timeo="x"))
 
 
-def test_sessions_are_read() -> None:
-    """As iscsiadm lists them, with addresses of both families."""
-    text = (
-        "tcp: [1] 192.168.122.252:3260,1 iqn.2003-01.org.linux-iscsi:sn.1 (non-flash)\n"
-        "tcp: [12] [fd00::7]:3261,2 iqn.2003-01.org.linux-iscsi:sn.2 (non-flash)\n"
-    )
-    assert storages.sessions(text) == [
-        (1, "192.168.122.252", 3260, "iqn.2003-01.org.linux-iscsi:sn.1"),
-        (12, "fd00::7", 3261, "iqn.2003-01.org.linux-iscsi:sn.2"),
-    ]
-    assert storages.sessions("iscsiadm: No active sessions.\n") == []
-
-
 @pytest.mark.parametrize(("text", "seconds"), [("120", 120.0), ("0", 0.0), ("-1", None), ("off", None)])
 def test_how_long_a_session_waits(text: str, seconds: float | None) -> None:
     """0 fails at once; less waits for ever."""

@@ -37,7 +37,7 @@ def test_a_site_is_asked_only_about_what_it_has() -> None:
         check(part, part, "", blocks=True, about=part)(lambda observer: yes(""))
     everywhere = ["site", "nodes", "bonds", "homes", "storages"]
     assert asked_at() == everywhere
-    assert asked_at(served={"vault": True}) == [*everywhere, "storage servers"]
+    assert asked_at(served={"vault": True}) == [*everywhere, "storage servers", "storage paths"]
     assert asked_at(has_ceph=True) == [*everywhere, "ceph"]
     assert asked_at(backups={}, pbs={}) == [*everywhere, "backups", "backup server"]
     assert asked_at(layout=Layout(rooms={"a": ("n1",), "b": ("n2",)})) == [*everywhere, "rooms"]

@@ -10,6 +10,7 @@ import re
 from urllib.parse import urlsplit
 
 from pytest_pveha.sim.servers.commands.registry import command
+from pytest_pveha.sim.servers.luns import sessions
 from pytest_pveha.sim.servers.shell import STDIN, Invocation, Result
 from pytest_pveha.sim.world.files import FileTrouble
 from pytest_pveha.sim.world.storages import PORTS
@@ -66,8 +67,12 @@ def _curl(call: Invocation) -> Result:
 def _knock(call: Invocation, host: str, port: int) -> Result:
     """Connect to a storage server, which sends nothing by itself; status 28 either way (curl 7.88, seen)."""
     facts = call.facts
-    served = [storage for storage in facts.world.storages if storage.served and storage.spec.server == host]
-    if any(facts.world.storages.reaches(facts.node, storage) and PORTS[storage.kind] == port for storage in served):
+    storages = facts.world.storages
+    served = [one for one in storages if one.served and one.spec.server == host and PORTS[one.kind] == port]
+    paths = [(one, disk.path) for disk in sessions(facts) if (one := disk.storage).server_up and disk.portal == host]
+    if any(storages.reaches(facts.node, one) for one in served) or any(
+        one.san and path and port == PORTS["iscsi"] and one.san.answers(facts.node, path) for one, path in paths
+    ):
         return Result(28, out="0.000631", wait=2.0)
     return Result(28, out="0.000000", wait=2.0)
 

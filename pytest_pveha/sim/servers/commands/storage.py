@@ -10,7 +10,8 @@ from datetime import UTC, datetime
 
 from pytest_pveha.sim.servers.commands.registry import command, option
 from pytest_pveha.sim.servers.facts import Facts
-from pytest_pveha.sim.servers.mounts import mounts, sessions
+from pytest_pveha.sim.servers.luns import Disk, sessions
+from pytest_pveha.sim.servers.mounts import mounts
 from pytest_pveha.sim.servers.shell import Invocation, Result
 from pytest_pveha.sim.servers.storage_facts import entry, volumes
 
@@ -134,7 +135,9 @@ def _iscsiadm(call: Invocation) -> Result:
     if mode == "session":
         if not connected:
             return Result(_NO_SESSIONS, err="iscsiadm: No active sessions.\n")
-        rows = (f"tcp: [{session.number}] {session.portal},1 {session.target} (non-flash)\n" for session in connected)
+        if option(call.args, "-P", "--print") == "3":
+            return Result(out="iSCSI Transport Class version 2.0-870\n" + "".join(map(_in_detail, connected)))
+        rows = (f"tcp: [{one.number}] {one.portal}:3260,1 {one.target} (non-flash)\n" for one in connected)
         return Result(out="".join(rows))
     if mode == "node":
         wanted = option(call.args, "-T", "--targetname")
@@ -147,11 +150,22 @@ def _iscsiadm(call: Invocation) -> Result:
             f"node.session.timeo.replacement_timeout = {session.recovery:g}\n"
             f"node.conn[0].timeo.noop_out_interval = 5\nnode.conn[0].timeo.noop_out_timeout = 5\n# END RECORD\n"
             if show
-            else f"{session.portal},1 {session.target}\n"
+            else f"{session.portal}:3260,1 {session.target}\n"
             for session in chosen
         )
         return Result(out="".join(rows))
     return Result(1, err="iscsiadm: unrecognized mode\n")
+
+
+def _in_detail(session: Disk) -> str:
+    """Return the lines of ``iscsiadm -m session -P 3`` that anybody reads."""
+    return (
+        f"Target: {session.target} (non-flash)\n"
+        f"\tCurrent Portal: {session.portal}:3260,1\n\tPersistent Portal: {session.portal}:3260,1\n"
+        f"\t\tIface Transport: tcp\n\t\tIface IPaddress: {session.source}\n\t\tIface Netdev: default\n"
+        f"\t\tSID: {session.number}\n\t\tiSCSI Session State: {'LOGGED_IN' if session.logged_in else 'FAILED'}\n"
+        f"\t\tRecovery Timeout: {session.recovery:g}\n\t\t\tAttached scsi disk {session.name}\t\tState: running\n"
+    )
 
 
 @command("findmnt")

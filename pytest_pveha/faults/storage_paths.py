@@ -1,0 +1,295 @@
+"""Take single paths to a SAN away, or make its controller or an NFS server fail over. Guests must go on."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+
+from pytest_pveha.clock import READ
+from pytest_pveha.errors import PreflightRefused, SiteError
+from pytest_pveha.faults import rules
+from pytest_pveha.faults.fault import Danger, DeadMan, Fault, GuestLoss, Reach
+from pytest_pveha.faults.network import check_free, everybody
+from pytest_pveha.faults.news import News
+from pytest_pveha.faults.operator_steps import owed, until_done
+from pytest_pveha.faults.storage import LOOKED_AT, UNDO, Disks, Undone, beyond_consent, fail_paths, paths_now
+from pytest_pveha.faults.verbs import TRIAL_GRACE, Broken, Faults, verb
+from pytest_pveha.handles import multipath, storages, timed_reads
+from pytest_pveha.handles.multipath import Path
+from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.storage_failover import Failover
+from pytest_pveha.handles.storage_server import Link, Served, served
+from pytest_pveha.inventory import parse_duration
+from pytest_pveha.inventory.people import Consent
+from pytest_pveha.observe.answer import Answer, no, yes
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.operator import LOOK, ask_operator
+
+_IN_QEMU = ("iscsidirect", "zfs")
+"""Storage types whose iSCSI sessions QEMU opens itself, over one portal and without multipath."""
+
+
+@dataclass(frozen=True, slots=True)
+class StoragePathLoss(Undone, Fault):
+    """Take the paths to one port of a SAN from one node or from all.
+
+    Blast radius: requests on these paths wait until multipath sends them over another one. Undo: remove the rules and
+    reinstate the paths; a reboot does, too.
+    """
+
+    kind = "storage-path-loss"
+    alert_topic = "storage"
+    family = "storage"
+    danger = Danger.NETWORK
+    undo = UNDO
+    takes = 180.0
+    hits = "storage"
+
+    tag: str
+    nodes: tuple[str, ...]
+    storage: str
+    port: str
+    """The portal or WWPN."""
+    servers: tuple[tuple[str, int], ...]
+    """The portal, if firewall rules cut it off."""
+    failed: Disks
+    """The paths that multipathd is told to fail instead."""
+    disks: Disks
+    """All of the storage's paths that are lost."""
+    guests: tuple[str, ...]
+    lasting: float
+
+    @property
+    def reach(self) -> Reach:
+        return Reach(frozenset(), costs_membership=False, guests=GuestLoss(hung=frozenset(self.guests)))
+
+    def beyond(self, consent: Consent) -> str:
+        return beyond_consent(consent, f"a path to {self.storage}", self.lasting)
+
+    def preflight(self, observer: Observer) -> None:
+        """Refuse unless every LUN that loses a path, also of another storage, keeps one that works."""
+        site = observer.site
+        if self.servers:
+            check_free(observer, self.tag, self.nodes)
+            for storage in site.storages.defined().values():
+                if storage.type in _IN_QEMU and not storage.disabled and storage.server in (self.port, self._host):
+                    raise PreflightRefused(f"storage {storage.name} uses {self.port} too, and has no other path")
+        for name in self.nodes:
+            for lun in multipath.read(site.nodes[name], lvm=True).luns:
+                if not (lost := [path for path in lun.working if self._takes(name, path)]):
+                    continue
+                if not lun.device:
+                    raise PreflightRefused(
+                        f"{name} uses {lun} without multipath, so the loss of {lost[0]} may stop its requests; put it "
+                        f"on a multipath device"
+                    )
+                if len(lost) == len(lun.working):
+                    raise PreflightRefused(
+                        f"{lost[0]} is the last working path of {lun} on {name}; look at `multipath -ll` there, and "
+                        f"repair or add another path"
+                    )
+        if dead := [f"{path} on {node}" for node, path in paths_now(observer, self.disks) if not path.works]:
+            raise PreflightRefused(f"the path {dead[0]} is down already; look at `multipath -ll` there")
+
+    @property
+    def _host(self) -> str:
+        return self.servers[0][0]
+
+    def _takes(self, node: str, path: Path) -> bool:
+        filtered = path.session is not None and path.session.portal in self.servers
+        return filtered or (node, path.device) in self.failed
+
+    def inject(self, observer: Observer) -> None:
+        traffic = [rules.Traffic((address,), tcp=port) for address, port in self.servers]
+        for name in self.nodes if traffic else ():
+            rules.add(observer.site.nodes[name], self.tag, *traffic, deadline=observer.site.clock.deadline(READ))
+        fail_paths(observer, self.failed)
+
+    def took_effect(self, observer: Observer) -> Answer:
+        """Whether each node has noticed that these paths don't work."""
+        observer.look()
+        if left := [f"{path} on {node}" for node, path in paths_now(observer, self.disks) if path.works]:
+            return no(f"the path {left[0]} still counts as working")
+        how = "cut off" if self.servers else "failed by multipathd, which only simulates a lost link"
+        return yes(f"the paths from {', '.join(self.nodes)} to {self.port} are {how}")
+
+
+@verb
+def storage_path_loss(
+    faults: Faults, storage: Served, link: Link, node: Node | None = None, *, lasting: str = "30 s"
+) -> Broken:
+    """Keep these paths to the storage down on that node, or on all nodes, for that long.
+
+    Firewall rules cut an iSCSI portal off. Where they can't tell the paths apart or don't see them, as with Fibre
+    Channel, multipathd fails the paths.
+    """
+    among = (node.name,) if node else everybody(faults.run, "a storage's port").names
+    to_port = [(name, path) for name, _, path in storage.paths(among) if path.port == link.port]
+    lost = [(name, path) for name, path in to_port if link.carries(path)]
+    if not lost:
+        raise PreflightRefused(f"{', '.join(among)} has no path to {link.port} of storage {storage.name}")
+    portals = {path.session.portal if path.session and path.session.filtered else None for _, path in lost}
+    servers = tuple(filter(None, portals)) if None not in portals and lost == to_port else ()
+    nodes, disks = tuple(dict.fromkeys(name for name, _ in lost)), tuple((name, path.device) for name, path in lost)
+    seconds, failed = parse_duration(lasting), () if servers else disks
+    return faults.run.break_with(
+        lambda tag: StoragePathLoss(
+            tag, nodes, storage.name, link.port, servers, failed, disks, storage.guests_on(nodes), seconds
+        ),
+        StoragePathLoss.kind,
+        (storage.name,),
+        seconds + LOOKED_AT * (len(nodes) + 1),
+        dies=False,
+        grace=TRIAL_GRACE,
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class StorageFailover(Fault):
+    """A command of the inventory, or an operator, makes a storage's other controller or server take over.
+
+    Blast radius: the requests of all its users wait meanwhile. Undo: the command ``back``, or the operator.
+    """
+
+    kind = "storage-failover"
+    alert_topic = "storage"
+    is_routine = True
+    family = "storage"
+    danger = Danger.STORAGE
+    undo = "give the storage's work back to its first controller or server; no operator fails it over any more"
+    takes = 420.0
+    hits = "storage"
+
+    storage: str
+    name: str
+    """The fault's name, with which the names of its questions begin."""
+    nodes: tuple[str, ...]
+    servers: tuple[tuple[str, int], ...]
+    disks: Disks
+    in_use: Disks
+    """Those of the paths that get the requests."""
+    guests: tuple[str, ...]
+
+    @property
+    def reach(self) -> Reach:
+        return Reach(frozenset(), costs_membership=False, guests=GuestLoss(hung=frozenset(self.guests)))
+
+    def causes(self) -> News:
+        return News(paths=tuple(device for _, device in self.disks))
+
+    def summon(self, observer: Observer) -> None:
+        if operator := self._means(observer).operator:
+            text = f"log in to the server of storage {self.storage}, change nothing yet, and say when you are ready."
+            ask_operator(observer, f"{self.name}-ready", text, operator)
+
+    def preflight(self, observer: Observer) -> None:
+        """Refuse unless the other controller can be reached, and the nodes wait long enough for it."""
+        site, outage = observer.site, self._means(observer).outage
+        storage = served(site, self.storage, lambda: site.clock.deadline(READ))
+        for node, lun, path in storage.paths():
+            if not path.works:
+                raise PreflightRefused(
+                    f"the path {path} of {lun} is down on {node}, and may be the one to the other controller; look at "
+                    f"`multipath -ll` there"
+                )
+            if not lun.device and len(lun.paths) > 1:
+                raise PreflightRefused(f"{node} uses {lun} without multipath, so it can't change to another path")
+        if storage.gives_up is not None and storage.gives_up < outage:
+            raise PreflightRefused(
+                f"a failover of {self.storage} may take {outage:g} s (storages.{self.storage}.failover.outage), but "
+                f"after {storage.gives_up:g} s {storage.gives_up_by}: guests would get errors and go read-only"
+            )
+        if (health := site.storage_health.get(self.storage)) and (trouble := health.trouble(site.clock)):
+            raise PreflightRefused(f"storage {self.storage} isn't healthy, so it is not failed over: {trouble}")
+
+    def dead_man(self, observer: Observer, kept: str) -> DeadMan:
+        """Arm nothing: no node may command the storage."""
+        return DeadMan.on_every()
+
+    def inject(self, observer: Observer) -> None:
+        means, clock = self._means(observer), observer.site.clock
+        if means.operator is None:
+            means.run(self.storage, "command", clock)
+            return
+        deed = f"fail storage {self.storage} over to its other controller or server"
+        text = f"{deed} now, and leave it so until you are asked to give it back."
+        observer.questions.put(f"{self.name}-over", text, means.operator, means.operator.answer_within, harmful=True)
+
+        def waiting(observer: Observer) -> Answer:
+            if clock.now().mono - observer.looked >= LOOK:
+                observer.look()
+            return no("no operator says that it is done")
+
+        until_done(observer, f"{self.name}-over", means.operator, deed, waiting)
+
+    def took_effect(self, observer: Observer) -> Answer:
+        """Whether a node noticed it. A command that does nothing must not prove a failover."""
+        observer.look()
+        sign = next(self._signs(observer), "")
+        return yes(sign) if sign else no(f"no node lost a path to {self.storage}, changed to another one, or waited")
+
+    def _signs(self, observer: Observer) -> Iterator[str]:
+        for node, path in paths_now(observer, self.disks):
+            if not path.works:
+                yield f"{node} lost the path {path}"
+            elif path.in_use and (node, path.device) not in self.in_use:
+                yield f"{node} changed to the path {path}"
+        for name in self.nodes:
+            with suppress(SiteError):  # the test may time no reads
+                if timed_reads.stall(observer.site.nodes[name], observer.incident.broken_at).noticeable:
+                    yield f"requests of {name} to {self.storage} waited"
+        for address, port in self.servers:
+            if not storages.reaches(observer.site.nodes[self.nodes[0]], address, port):
+                yield f"{address} doesn't respond to {self.nodes[0]}"
+
+    def heal(self, observer: Observer) -> None:
+        means, clock = self._means(observer), observer.site.clock
+        if means.operator is not None and owed(observer, f"{self.name}-over"):
+            text = f"give storage {self.storage} back to its first controller or server, and leave it so from now on."
+            observer.questions.remind(f"{self.name}-back", text, means.operator, means.operator.answer_within)
+        elif means.back:
+            asked = clock.now()
+            means.run(self.storage, "back", clock)
+            observer.note(f"failover/{self.name}", "back", asked, clock.now(), "command")
+
+    def healed(self, observer: Observer) -> Answer:
+        """Whether the operator or the command says that it is given back. The test waits for the paths."""
+        observer.look()
+        means = self._means(observer)
+        if means.operator is not None and owed(observer, f"{self.name}-over"):
+            answer = observer.questions.said(f"{self.name}-back")
+            if answer is None or answer.word != "done":
+                return no(f"no operator has said that storage {self.storage} is given back")
+            return yes(f"{answer.user} says that storage {self.storage} is given back")
+        if means.back and observer.last(f"failover/{self.name}") != "back":
+            return no(f"storages.{self.storage}.failover.back hasn't succeeded")
+        return yes(f"storage {self.storage} is given back" if means.back else "nothing is to be given back")
+
+    def _means(self, observer: Observer) -> Failover:
+        if self.storage not in observer.site.failovers:
+            raise SiteError(f"the inventory has no storages.{self.storage}.failover")
+        return observer.site.failovers[self.storage]
+
+
+@verb
+def storage_failover(faults: Faults, storage: Served, *, at_most: str = "10 min") -> Broken:
+    """Keep the storage on its other controller or server, as ``storages.NAME.failover`` says.
+
+    Args:
+        at_most: without the time that the operator has to do it.
+    """
+    nodes, means = everybody(faults.run, "a storage").names, faults.run.site.failovers.get(storage.name)
+    if means is None:
+        raise PreflightRefused(f"nobody can fail storage {storage.name} over; add storages.{storage.name}.failover")
+    disks = tuple((node, path.device) for node, _, path in storage.paths())
+    in_use = tuple((node, path.device) for node, _, path in storage.paths() if path.in_use)
+    return faults.run.break_with(
+        lambda tag: StorageFailover(
+            storage.name, tag.split("-", 2)[2], nodes, storage.servers, disks, in_use, storage.guests
+        ),
+        StorageFailover.kind,
+        (storage.name,),
+        parse_duration(at_most) + (means.operator.answer_within if means.operator else 0.0),
+        dies=False,
+    )

@@ -1,0 +1,70 @@
+"""Let the nodes time their reads of a storage during a fault, and write how long requests hung and how many failed."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
+
+from pytest_pveha.clock import READ
+from pytest_pveha.errors import SiteError
+from pytest_pveha.handles import multipath, timed_reads
+from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.storage_server import Served
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.record.kinds import Seen
+
+LONGEST = 3600.0
+"""Seconds after which a node stops reading by itself, in case we died."""
+LUNS = 8
+"""How many LUNs of a storage are read. They share their paths."""
+ENDS = 60.0
+"""Seconds to wait after the fault for reads that still hang."""
+
+
+@contextmanager
+def timed(observer: Observer, storage: Served, nodes: Iterable[Node]) -> Iterator[None]:
+    """While open, these nodes read from the storage. At the end, write what they saw since the last fault began."""
+    clock, trouble = observer.site.clock, dict[str, str]()
+    having = [node for node in nodes if node.name in storage.luns or node.name in storage.images]
+    try:
+        for node in having:
+            try:
+                timed_reads.start(node, *_files(node, storage), LONGEST, clock.deadline(READ))
+            except SiteError as error:
+                trouble[node.name] = str(error)
+        yield
+        patience = clock.deadline(ENDS)
+        for node in having:
+            try:
+                if node.name in trouble:
+                    raise SiteError(trouble[node.name])
+                while math.isinf((stall := timed_reads.stall(node, observer.incident.broken_at)).high):
+                    if patience.expired():
+                        break
+                    observer.look()
+                    clock.sleep(2)
+                said = f"{stall.low:.2f} to {stall.high:.2f}", str(stall.failed)
+                span, source = stall.span, f"{stall.reads} direct reads"
+            except SiteError as error:
+                said, span, source = ("unknown", "unknown"), (clock.now().mono,) * 2, str(error)
+            for what, value in zip(("storage_stall", "failed_reads"), said, strict=True):
+                Seen(f"{what}/{storage.name}@{node.name}", None, value, *span, source).write_to(observer.write)
+    finally:
+        with clock.shielded():
+            for node in having:
+                with suppress(SiteError):
+                    timed_reads.stop(node, clock.deadline(READ))
+
+
+def _files(node: Node, storage: Served) -> tuple[list[str], list[str]]:
+    """Return what guests use, and one disk for each path that is in use now. A standby path may refuse reads."""
+    if node.name in storage.images:
+        return [storage.images[node.name]], []
+    known = {lun.wwid for lun in storage.luns[node.name]}
+    luns = [lun for lun in multipath.read(node).luns if lun.wwid in known and lun.working]
+    if not luns:
+        raise SiteError(f"{node.name} has no working path to {storage.name}")
+    used = [path for lun in luns if lun.device for path in lun.working if path.in_use]
+    paths = {(path.source, path.port or path.device): f"/dev/{path.device}" for path in used}
+    return [f"/dev/{lun.device or lun.paths[0].device}" for lun in luns[:LUNS]], list(paths.values())

@@ -1,0 +1,125 @@
+"""The LUNs and iSCSI sessions that a node has, and the log of its timed reads."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from dataclasses import dataclass
+from itertools import count
+
+from pytest_pveha.clock import SECOND
+from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.world.files import FileTrouble
+from pytest_pveha.sim.world.sans import RECOVERY, SanPath
+from pytest_pveha.sim.world.storages import Storage
+
+READS = "/run/pveha-reads"
+"""The node's own file of this name has what the reading program was started with."""
+
+
+@dataclass(frozen=True, slots=True)
+class Disk:
+    """One path to a LUN. ``number`` counts the node's paths, and is that of its iSCSI session."""
+
+    number: int
+    storage: Storage
+    portal: str
+    """Empty for Fibre Channel."""
+    source: str
+    recovery: float
+    logged_in: bool
+    path: SanPath | None = None
+
+    @property
+    def name(self) -> str:
+        high, low = divmod(self.number, 26)
+        return f"sd{chr(96 + high) if high else ''}{chr(97 + low)}"
+
+    @property
+    def target(self) -> str:
+        return f"iqn.2003-01.example:{self.storage.name}"
+
+
+@dataclass(frozen=True, slots=True)
+class Lun:
+    storage: Storage
+    wwid: str
+    device: str
+    """Its multipath device; empty if it has none."""
+    disks: tuple[Disk, ...]
+
+
+def luns(facts: Facts) -> list[Lun]:
+    """Return the node's LUNs, one for each storage on iSCSI or Fibre Channel."""
+    world, node, numbers, found = facts.world, facts.node, count(1), []
+    for at, storage in enumerate(one for one in world.storages if one.kind in ("iscsi", "san")):
+        wwid, san = f"36001405{at + 1:025x}", storage.san
+        if san is None:
+            reached = world.storages.reaches(node, storage)
+            disk = Disk(
+                next(numbers), storage, storage.spec.server, facts.address(node), storage.gives_up or 0, reached
+            )
+            found.append(Lun(storage, wwid, "", (disk,)))
+        elif world.points.ask("lun_mapped", True, node):
+            disks = tuple(
+                Disk(
+                    next(numbers),
+                    storage,
+                    "" if storage.spec.fibre else path.portal,
+                    f"{path.portal.rpartition('.')[0]}.{10 + node.nodeid}",
+                    RECOVERY,
+                    path.by_hand or san.works(node, path),
+                    path,
+                )
+                for path in san.paths(node)
+            )
+            found.append(Lun(storage, wwid, f"dm-{at + 5}" * world.points.ask("multipathed", True, node), disks))
+    return found
+
+
+def sessions(facts: Facts) -> list[Disk]:
+    """Return the paths over iSCSI."""
+    return [disk for lun in luns(facts) for disk in lun.disks if disk.portal]
+
+
+def storage_at(facts: Facts, file: str) -> Storage | None:
+    """Return the storage that this device or image file is on."""
+    for lun in luns(facts):
+        if file.removeprefix("/dev/") in (lun.device, *(disk.name for disk in lun.disks)):
+            return lun.storage
+    return next((one for one in facts.world.storages if file.startswith(f"/mnt/pve/{one.name}/")), None)
+
+
+def read_log(facts: Facts) -> str | None:
+    """Return what the reading program has logged by now; None if it doesn't run."""
+    try:
+        started = json.loads(facts.world.files[facts.node.name].read(READS))
+    except FileTrouble:
+        return None
+    return "".join(
+        f"{number} {kind} {began:.2f} {ended:.2f} {outcome}\n"
+        for number, (kind, storage) in enumerate(started["devices"])
+        for began, ended, outcome in _reads(facts, storage, started["at"], started["pause"], once=kind == "path")
+    )
+
+
+def _reads(facts: Facts, storage: str, at: float, pause: float, *, once: bool) -> Iterator[tuple[float, float, str]]:
+    """Yield the reads of one device since that uptime. With ``once``, the first that fails is the last."""
+    now = facts.uptime()
+
+    def uptime(moment: int | None) -> float:
+        return float("inf") if moment is None else now - (facts.world.timeline.now - moment) / SECOND
+
+    waits = [
+        tuple(map(uptime, (one.since, one.until, one.failed)))
+        for one in facts.world.storages.waits(storage, facts.node)
+    ]
+    yield at, at, "begun"
+    while True:
+        _, until, failed = next((wait for wait in waits if wait[0] <= at < wait[1]), (at, at, float("inf")))
+        if (ended := max(at, min(until, failed))) > now:
+            return
+        yield at, ended, "failed" if failed < until else "good"
+        if once and failed < until:
+            return
+        at = ended + pause

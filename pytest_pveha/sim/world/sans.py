@@ -1,0 +1,122 @@
+"""The paths from each node to a SAN, and what multipath makes of them.
+
+All paths are in one group. A request on a silent path hangs until iscsid's ping has timed out and recovery_tmo is over
+(iscsid.conf; multipath.conf(5), fast_io_fail_tmo). Without a path, requests wait for no_path_retry checks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING
+
+from pytest_pveha.sim.spec import StorageSpec
+
+if TYPE_CHECKING:
+    from pytest_pveha.sim.world.cluster import Cluster
+    from pytest_pveha.sim.world.model import Node
+
+PORT = 3260
+POLLING = 5
+RECOVERY = 5
+_PING = (5.0, 10.0)
+"""Seconds until a silent portal is noticed: noop_out_interval and noop_out_timeout are 5 s each."""
+_BACK = (11.0, 26.0)
+"""Seconds until iscsid has logged in again, and the checker has seen that (seen with multipath-tools 0.11)."""
+
+
+def network(number: int) -> str:
+    """Return the first three parts of the addresses on that path's network."""
+    return f"10.99.{70 + number}"
+
+
+@dataclass(slots=True)
+class SanPath:
+    number: int
+    silent_since: int | None = None
+    failed: bool = False
+    by_hand: bool = False
+    """Whether ``multipathd fail path`` has failed it."""
+
+    @property
+    def portal(self) -> str:
+        return f"{network(self.number)}.8"
+
+
+class San:
+    """One LUN of an array with two controllers. The first one has the paths with even numbers.
+
+    Args:
+        changed: is called after each change that time brings.
+        gives_up: fails the requests that wait on a node.
+    """
+
+    def __init__(
+        self, world: Cluster, spec: StorageSpec, changed: Callable[[], None], gives_up: Callable[[Node], None]
+    ) -> None:
+        self._world, self._spec, self._changed, self._gives_up = world, spec, changed, gives_up
+        self._rng = world.rng(f"san {spec.name}")
+        self._paths: dict[str, list[SanPath]] = {}
+        self._pathless: dict[str, int] = {}
+        self.failed_over = False
+
+    def paths(self, node: Node) -> list[SanPath]:
+        return self._paths.setdefault(node.name, [SanPath(number) for number in range(self._spec.paths)])
+
+    def works(self, node: Node, path: SanPath) -> bool:
+        """Return whether multipath uses the path."""
+        return self._world.points.ask("san_path_works", not (path.failed or path.by_hand), node, path)
+
+    def retries(self, node: Node) -> int | None:
+        """Return no_path_retry; None for ``queue``."""
+        return self._world.points.ask("no_path_retry", self._spec.no_path_retry, node)
+
+    def flows(self, node: Node) -> bool:
+        """Return whether the node's requests are answered now."""
+        used = [path for path in self.paths(node) if self.works(node, path)]
+        return bool(used) and all(path.silent_since is None for path in used)
+
+    def answers(self, node: Node, path: SanPath) -> bool:
+        """Return whether the array's port responds to the node, if the array runs."""
+        if self.failed_over and path.number % 2 == 0:
+            return False
+        return self._spec.fibre or self._world.network.reaches(node, path.portal, port=PORT)
+
+    def follow(self, node: Node, *, array_runs: bool) -> None:
+        """Find the node's lost and restored paths."""
+        world = self._world
+        if not node.running:
+            self._paths.pop(node.name, None)
+            self._pathless.pop(node.name, None)
+            return
+        for path in self.paths(node):
+            answers = array_runs and self.answers(node, path)
+            if not answers and path.silent_since is None:
+                path.silent_since = world.timeline.now
+                seconds = RECOVERY + (0.0 if self._spec.fibre else self._rng.uniform(*_PING))
+                world.on(node, seconds, partial(self._fail, node, path, path.silent_since), "a path fails")
+            elif answers and path.silent_since is not None:
+                path.silent_since = None
+                world.on(node, self._rng.uniform(*_BACK), partial(self._reinstate, node, path), "a path is back")
+        if any(self.works(node, path) for path in self.paths(node)):
+            self._pathless.pop(node.name, None)
+        elif node.name not in self._pathless:
+            since = self._pathless[node.name] = world.timeline.now
+            if (retries := self.retries(node)) is not None:
+                world.on(node, retries * POLLING, partial(self._stop_queueing, node, since), "multipath gives up")
+
+    def _fail(self, node: Node, path: SanPath, since: int) -> None:
+        if path.silent_since == since:
+            path.failed = True
+            self._world.points.tell("san_path_failed", node, path)
+            self._changed()
+
+    def _reinstate(self, node: Node, path: SanPath) -> None:
+        if path.silent_since is None and self._world.points.ask("san_path_returns", True, node, path):
+            path.failed = False
+            self._changed()
+
+    def _stop_queueing(self, node: Node, since: int) -> None:
+        if self._pathless.get(node.name) == since:
+            self._gives_up(node)
