@@ -10,15 +10,19 @@ import shlex
 import shutil
 import stat
 import subprocess
+import sys
 import uuid
 import zlib
 from collections.abc import Mapping
 from pathlib import Path
 
+import pytest
 from clusters import CLOCK, Cluster, eventually, give_sshd, host_key
 from container import dying_with_us
 from debian_image import image
 from lab import AMPLE, BULK, Lab, Machine, tool
+
+from pytest_pveha.clock import READ
 
 TOOLS = ("qemu-system-x86_64", "qemu-img", "busybox", "cpio", "mke2fs", "ssh", "ssh-keygen")
 """What the host needs for such a node."""
@@ -37,6 +41,13 @@ for module in /early/*.ko; do /bin/busybox insmod $module 2>/dev/null; done
 /bin/busybox mount --move /dev /disk/dev
 exec /bin/busybox switch_root /disk /sbin/init
 """
+
+
+def be_patient(patch: pytest.MonkeyPatch) -> None:
+    """Let the product wait a minute for a reply: an emulated CPU on a busy host may need more than ``clock.READ``."""
+    for name, module in list(sys.modules.items()):
+        if name.startswith("pytest_pveha.") and vars(module).get("READ") is READ:
+            patch.setattr(module, "READ", AMPLE)
 
 
 class DebianNode(Machine):
@@ -170,8 +181,9 @@ class MixedCluster(Cluster):
     ) -> None:
         self._last, self._more = names[-1], dict(more or {})
         super().__init__(lab, names, first, key=key)
-        conf = self.debian.path("/etc/corosync/corosync.conf")
-        conf.write_text(conf.read_text().replace("to_syslog: no", "to_syslog: yes"))
+
+    def _conf(self) -> str:
+        return super()._conf().replace("to_syslog: no", "to_syslog: yes")  # for the Debian node's journal
 
     def _machine(self, name: str, addresses: Mapping[str, str]) -> Machine:
         if name != self._last:

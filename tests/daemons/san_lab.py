@@ -41,17 +41,23 @@ class Array:
         for network in PORTALS:
             self._lab.plug("array", network, connected=network not in networks)
 
-    def attach(self, node: DebianNode, no_path_retry: str = "queue") -> None:
+    def attach(self, node: DebianNode) -> None:
         """Log the node in at both portals, and create the map, the volume group and one volume."""
-        configure(node, no_path_retry)
-        node.run("multipath", "-a", WWID)
+        configure(node, "queue")
         for portal in PORTALS.values():  # tgt names only the portal that was asked
             node.run("iscsiadm", "-m", "discovery", "-t", "sendtargets", "-p", portal)
         node.run("iscsiadm", "-m", "node", "--login")
-        eventually(lambda: working_paths(node) == len(PORTALS), what="the map has both paths")
-        node.run("udevadm", "settle")
+        add_map(node)
         node.run("vgcreate", GROUP, f"/dev/mapper/{WWID}")
         node.run("lvcreate", "-L", "16M", "-n", VOLUME.rpartition("/")[2], GROUP)
+
+
+def add_map(node: DebianNode) -> None:
+    """Add the LUN to multipath, and wait for its map."""
+    node.run("multipath", "-a", WWID)
+    node.run("multipathd", "reconfigure")
+    eventually(lambda: working_paths(node) == len(PORTALS), what="the map has both paths")
+    node.run("udevadm", "settle")
 
 
 def configure(node: DebianNode, no_path_retry: str) -> None:
@@ -59,6 +65,7 @@ def configure(node: DebianNode, no_path_retry: str) -> None:
     setting = f"    no_path_retry {no_path_retry}\n" if no_path_retry else ""
     node.write("/etc/multipath.conf", f"defaults {{\n{setting}}}\n")
     node.run("multipathd", "reconfigure", "all")
+    eventually(lambda: " idle" in node.run("multipathd", "show", "daemon", check=False), what="multipathd is idle")
 
 
 def working_paths(node: DebianNode) -> int:
