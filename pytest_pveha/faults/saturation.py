@@ -24,7 +24,7 @@ from pytest_pveha.handles import corosync, migration, nic_load, ring_stats, serv
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.ring_cards import Wiring, link_to, wiring
+from pytest_pveha.handles.ring_cards import Wiring, link_to, source_to, wiring
 from pytest_pveha.handles.ring_stats import Timeouts
 from pytest_pveha.handles.shell import ShellLine, all_of, detached, quote, whatever_comes
 from pytest_pveha.handles.shell_reading import whatever_printed
@@ -251,14 +251,8 @@ def _storages(observer: Observer, wired: Mapping[str, Wiring]) -> list[dict[str,
             networks.append({name: min(own) for name in wired if (own := used & wired[name].addresses.keys())})
     for storage in site.storages.defined().values():
         if storage.server and (storage.content & HOLDS_GUESTS or storage.type == ISCSI):  # LVM may lie on a LUN
-            links = {
-                node.name: link_to(node, server)
-                for node in site.nodes
-                if storage.on(node.name)
-                for server in services.resolved(node, services.host_of(storage.server))[:1]
-            }
-            found = {name: [at for at, on in wired[name].addresses.items() if on == links[name]] for name in links}
-            networks.append({name: addresses[0] for name, addresses in found.items() if addresses})
+            host, having = services.host_of(storage.server), (node for node in site.nodes if storage.on(node.name))
+            networks.append({one.name: source_to(one, at) for one in having for at in services.resolved(one, host)[:1]})
     return networks
 
 

@@ -102,9 +102,18 @@ def cards_below(node: Node, deadline: Deadline) -> dict[str, frozenset[str]]:
 
 def link_to(node: Node, address: str, deadline: Deadline | None = None) -> str:
     """Return the link over which the node sends to that address (ip-route(8))."""
+    return _of_route(node, address, "dev", deadline)
+
+
+def source_to(node: Node, address: str, deadline: Deadline | None = None) -> str:
+    """Return the node's own address from which it sends to that address."""
+    return _of_route(node, address, "prefsrc", deadline)
+
+
+def _of_route(node: Node, address: str, key: str, deadline: Deadline | None) -> str:
     text = node.command(deadline, "ip", "-j", "route", "get", address)
     try:
-        return str(json.loads(text)[0]["dev"])
+        return str(json.loads(text)[0][key])
     except (ValueError, TypeError, LookupError) as error:
         raise ProtocolError(f"node {node.name}: `ip -j route get {address}` printed {text.strip()[:80]!r}") from error
 

@@ -74,6 +74,19 @@ def _link(faults: Faults, node: str, link: str) -> Broken:
     return faults.link_loss(nodes.only(nodes[node]), int(link))
 
 
+def _slow_node(faults: Faults, node: str, _: object) -> Broken:
+    return faults.slow_node(next(iter(faults.run.site.nodes)))
+
+
+_OF_ALL_NODES: Mapping[str, Maker] = {
+    "test_slow_and_lossy_link": lambda faults, node, _: faults.slow_link(faults.run.site.nodes),
+    "test_slow_links_of_one_node": _slow_node,
+    "test_slow_links_between_rooms": _slow_node,
+    "test_saturated_migration_network": lambda faults, node, _: faults.saturation("migration"),
+    "test_saturated_storage_networks": lambda faults, node, _: faults.saturation("storage"),
+}
+"""Tests whose fault needs the same of all nodes, whatever its target. So it is asked only once."""
+
 MAKERS: Mapping[str, tuple[Maker, str]] = {
     "test_restored_beside_itself": (partial(_restore, live=False), ""),
     "test_whole_tier_restored": (partial(_restore, live=False), ""),
@@ -87,10 +100,7 @@ MAKERS: Mapping[str, tuple[Maker, str]] = {
     "test_network_of_one_host": (_ceph_network, "network"),
     "test_loss_of_a_link_everywhere": (_link, "link"),
     "test_loss_of_a_link_of_one_node": (_link, "link"),
-    "test_slow_and_lossy_link": (lambda faults, node, _: faults.slow_link(faults.run.site.nodes), ""),
-    **dict.fromkeys(("test_slow_links_of_one_node", "test_slow_links_between_rooms"), (_on_node("slow_node"), "")),
-    "test_saturated_migration_network": (lambda faults, node, _: faults.saturation("migration"), ""),
-    "test_saturated_storage_networks": (lambda faults, node, _: faults.saturation("storage"), ""),
+    **{name: (maker, "") for name, maker in _OF_ALL_NODES.items()},
     "test_switch_loss": (lambda faults, _, switch: faults.switch_loss(switch), "switch"),
     "test_switch_pulled": (lambda faults, _, switch: faults.switch_pulled(switch), "switch"),
     **dict.fromkeys(
@@ -101,11 +111,6 @@ MAKERS: Mapping[str, tuple[Maker, str]] = {
 }
 """The name of a test's function, or a kind of fault that needs only a node → how its fault is made, and from which of
 the test's parameters. The first that fits counts. Other faults refuse only for what may change until their turn."""
-
-OF_ALL_NODES = frozenset(
-    {"test_slow_and_lossy_link", "test_saturated_migration_network", "test_saturated_storage_networks"}
-)
-"""Tests whose fault is the same for every target, so that it is asked only once."""
 
 
 class _DryRun:
@@ -146,7 +151,7 @@ class Preflights:
         maker, parameter = next((row for name, row in MAKERS.items() if name in names), (None, ""))
         if maker is None or (parameter and parameter not in test.params):
             return ()
-        key = maker, "" if name_of(test) in OF_ALL_NODES else target, test.params.get(parameter)
+        key = maker, "" if name_of(test) in _OF_ALL_NODES else target, test.params.get(parameter)
         if key not in self._found:
             self._found[key] = tuple(self._ask(*key))
         return self._found[key]

@@ -38,7 +38,7 @@ def _ip(call: Invocation) -> Result:
         case ["-j", "-d", "addr", "show"]:
             return Result(out=f"{json.dumps(links_with_addresses(facts))}\n")
         case ["-j", "route", "get", address]:
-            return Result(out=f"{json.dumps([{'dst': address, 'dev': link_to(facts, address)}])}\n")
+            return Result(out=f"{json.dumps([_route(facts, address)])}\n")
         case ["link"] | ["link", "show"]:
             return Result(out="".join(_lines(facts).values()))
         case ["link" | "addr" as what, "show", name] | ["--json" as what, "link", "show", name]:
@@ -46,6 +46,12 @@ def _ip(call: Invocation) -> Result:
         case ["link", "set", "dev", name, ("up" | "down") as verb] | ["link", "set", name, ("up" | "down") as verb]:
             return _set(facts, name, up=verb == "up")
     return Result(255, err=f'Object "{" ".join(words)}" is unknown, try "ip help".\n')
+
+
+def _route(facts: Facts, address: str) -> dict[str, str]:
+    link = link_to(facts, address)
+    own = (one["local"] for row in links_with_addresses(facts) if row["ifname"] == link for one in row["addr_info"])
+    return {"dst": address, "dev": link, "prefsrc": next(own, facts.world.network.management(facts.node))}
 
 
 def _one(facts: Facts, what: str, name: str, family: str) -> Result:
