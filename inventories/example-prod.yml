@@ -185,6 +185,7 @@ objectives:
 ceph:
   pools: [vm-ssd]             # empty = all
   failure_domain: host
+  load: {rate: 100, block_size: 16 KiB} # during a rebuild; needs `load` in consent.faults
   # stretch_tiebreaker: mon-c # stretch mode only
 
 backup:

@@ -153,6 +153,10 @@ class Inconclusive(EvidenceError):
     """The samples don't cover the period to measure."""
 
 
+class NothingToMeasure(Inconclusive):
+    """What was to be measured didn't take place, such as a load that wasn't allowed. A claim about it is not proven."""
+
+
 class ClockUncertain(EvidenceError):
     """The offset between a node's clock and ours isn't known closely enough."""
 

@@ -265,6 +265,9 @@ class Fault(ABC):
     is_fleeting: ClassVar[bool] = False
     """Whether the site undoes it within seconds, so that a missing alert proves nothing."""
 
+    is_background: ClassVar[bool] = False
+    """Whether it takes nothing away, and only accompanies the fault that a test is about, as a load does."""
+
     def __init_subclass__(cls) -> None:
         if not hasattr(cls, "kind"):
             return
@@ -360,7 +363,7 @@ def about(fault: Fault, site: Site | None = None) -> dict[str, Any]:
     """Return what the judge needs to know about the fault, because it reads only the journal."""
     hit = getattr(fault, fault.hits) if fault.hits else "the site"
     of, reach = [hit] if isinstance(hit, str) else list(hit), fault.reach
-    restoring = reach.restoring
+    restoring, background = reach.restoring, fault.is_background
     nodes = reach.nodes.intersection(of) or reach.nodes  # of others that it may take, only a reset shows that it did
     return AboutFault(
         proves=fault.proves or fault.kind,
@@ -371,7 +374,8 @@ def about(fault: Fault, site: Site | None = None) -> dict[str, Any]:
         bites_when_seen=fault.bites_when_seen,
         ends_feeding=fault.ends_feeding,
         restores=None if restoring is None else restoring.sid,
-        alert=_alert_target(fault, of, site.monitoring) if site and site.monitoring else None,
+        alert=_alert_target(fault, of, site.monitoring) if site and site.monitoring and not background else None,
+        background=background,
     ).to_json()
 
 

@@ -4,6 +4,7 @@ from pytest_pveha.faults import (
     backup_restore,
     bonds,
     ceph,
+    ceph_load,
     crash,
     guest,
     isolation,
@@ -30,6 +31,7 @@ class Faults(Registered):
     blip_of_quorum = network.blip_of_quorum
     bond_member_loss = bonds.bond_member_loss
     bridge_down = guest.bridge_down
+    ceph_load = ceph_load.ceph_load
     ceph_network_cut = ceph.ceph_network_cut
     clean_power_off = shutdown.clean_power_off
     clean_reboot = shutdown.clean_reboot

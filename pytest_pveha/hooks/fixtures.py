@@ -73,7 +73,8 @@ def guests(site: Site) -> SiteGuests:
 @pytest.fixture(scope="session")
 def ceph(pytestconfig: pytest.Config) -> SiteCeph:
     """Hyper-converged Ceph. A test that uses it does not apply if the inventory has no ceph block."""
-    return SiteCeph(open_run(pytestconfig).observer)
+    run = open_run(pytestconfig)
+    return SiteCeph(run.observer, run.declared.model)
 
 
 @pytest.fixture

@@ -21,7 +21,9 @@ from pytest_pveha.inventory.values import (
     Url,
 )
 
-FaultKind = Literal["power", "process", "network", "quorum", "storage", "guest", "maintenance", "restore", "saturation"]
+FaultKind = Literal[
+    "power", "process", "network", "quorum", "storage", "guest", "maintenance", "restore", "saturation", "load"
+]
 
 FAULT_KINDS: Final[dict[str, str]] = {
     "power": "a node's power, by BMC, PDU or hand",
@@ -33,6 +35,7 @@ FAULT_KINDS: Final[dict[str, str]] = {
     "maintenance": "clean reboots, maintenance mode, rolling updates",
     "restore": "guests restored beside the originals",
     "saturation": "the migration and storage networks, filled for some seconds",
+    "load": "writes to a scratch image in Ceph, which guests may feel",
 }
 """The kinds of fault that consent can grant."""
 

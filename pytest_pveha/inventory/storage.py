@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Annotated, Literal
 
-from pydantic import Field
+from pydantic import AfterValidator, Field
 
 from pytest_pveha.inventory.base import Block
 from pytest_pveha.inventory.hardware import Operator
@@ -21,6 +21,7 @@ from pytest_pveha.inventory.values import (
     NodeName,
     Port,
     PositiveDuration,
+    Size,
     Slug,
     StorageId,
     TokenId,
@@ -28,6 +29,34 @@ from pytest_pveha.inventory.values import (
 
 OUTAGE = 60.0
 """Seconds without a working path that a controller failover is assumed to take."""
+
+
+def _between(least: int, most: int, said: str) -> AfterValidator:
+    def check(size: int) -> int:
+        if not least <= size <= most:
+            raise ValueError(f"is out of range; expected a size from {said}")
+        return size
+
+    return AfterValidator(check)
+
+
+class CephLoad(Block):
+    """The load on a scratch RBD image, before and during a rebuild."""
+
+    enabled: bool = True
+    """`false` switches the load off."""
+    pool: Label | None = None
+    """A replicated RBD pool for the image. Default: the largest of `pools` that has data on the lost OSD."""
+    size: Annotated[Size, _between(2**24, 2**34, "16 MiB to 16 GiB")] = 2**30
+    """Size of the image, from 16 MiB to 16 GiB. The load never stores more."""
+    block_size: Annotated[Size, _between(2**12, 2**22, "4 KiB to 4 MiB")] = 2**14
+    """Size of each write, from 4 KiB to 4 MiB."""
+    rate: Annotated[int, Field(ge=1, le=100_000)] = 100
+    """Most writes a second. With a high rate, only `depth` limits the load."""
+    depth: Annotated[int, Field(ge=1, le=64)] = 8
+    """Most writes at the same time."""
+    before: Annotated[PositiveDuration, Field(ge=15, le=600)] = 20.0
+    """How long the load is measured before the fault, from 15 s to 10 min."""
 
 
 class Ceph(Block):
@@ -41,6 +70,8 @@ class Ceph(Block):
     """Stretch mode: name of the tiebreaker monitor."""
     tiebreaker_room: Label | None = None
     """The tiebreaker's room. The quorum device should be in the same one, so that both choose the same side."""
+    load: CephLoad = Field(default_factory=CephLoad)
+    """The load that measures writes during a rebuild. It needs `load` in `consent.faults`."""
 
 
 class Pbs(Block):

@@ -22,8 +22,8 @@ _UNITS: Final = {
 }
 _DURATION: Final = r"\d{1,9}(\.\d{1,20})? ?(ms|s|min|h|d|milliseconds?|sec|seconds?|minutes?|hours?|days?)"
 _LONGEST: Final = 3660 * 86400.0
-_SIZE: Final = r"\d{1,6} ?(MiB|GiB|TiB)"
-_SIZES: Final = {"MiB": 2**20, "GiB": 2**30, "TiB": 2**40}
+_SIZE: Final = r"\d{1,6} ?(KiB|MiB|GiB|TiB)"
+_SIZES: Final = {"KiB": 2**10, "MiB": 2**20, "GiB": 2**30, "TiB": 2**40}
 
 
 class Rewrite(ValueError):

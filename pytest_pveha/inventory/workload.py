@@ -201,6 +201,13 @@ class Objectives(Block):
     Exceeding it fails a test if you set it; exceeding the default is a warning."""
     rebuild_slowdown: Annotated[float, Field(ge=1, le=1000)] = 3.0
     """How many times longer writes may take while Ceph recovers. Exceeding the default is a warning."""
+    rebuild_latency: PositiveDuration | None = None
+    """Longest time for 99 of 100 writes of `ceph.load` during a rebuild. Without it, the time is only reported."""
+    rebuild_time: PositiveDuration | None = None
+    """Longest rebuild of one OSD. Without it, the time is only reported. If it is an estimate, exceeding it is a
+    warning."""
+    host_rebuild_time: PositiveDuration | None = None
+    """Longest rebuild of a whole host. This is always an estimate, so exceeding it is a warning."""
     fence_path: PositiveDuration = 10.0
     """Longest time in which a BMC answers another node."""
     rtt: PositiveDuration = 0.005

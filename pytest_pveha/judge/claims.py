@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.errors import Inconclusive, NothingToMeasure
 from pytest_pveha.judge.measured import Comparison, Measured, compare
 from pytest_pveha.judge.records import TestFacts, text
 from pytest_pveha.judge.registry import MEASURES, UNWATCHED
@@ -87,9 +87,12 @@ def evaluate(test: TestFacts, claim: ClaimLine) -> ClaimVerdict:
             raise Inconclusive(f"this version does not know the measure {measure!r}")
         measured = definition.judge(test, subject, params)
     except Inconclusive as error:
+        if claim.reported or isinstance(error, NothingToMeasure):
+            return replace(unmeasured, findings=(NOT_WATCHED(subject, measure=measure, why=str(error)),))
         unknown = code.unknown(f"{named} could not be measured", subject, str(error), measure=measure)
         return replace(unmeasured, verdict="inconclusive", findings=(unknown.advising(UNMEASURED),))
-    judged = replace(unmeasured, measured=measured, unit=measured.unit, verdict=compare(measured, op, objective))
+    verdict: Comparison = "accepted" if claim.reported and objective is None else compare(measured, op, objective)
+    judged = replace(unmeasured, measured=measured, unit=measured.unit, verdict=verdict)
     details = "; ".join(filter(None, [definition.remark and definition.remark(test, params), measured.about]))
     if judged.verdict == "accepted":
         statement = f"{named} is {figures.statement(judged.to_json())}"

@@ -164,7 +164,7 @@ def _findings(
         *_of(causes),
         *endings.findings(test),
         *updates.findings(test),
-        *(finding for fault in test.faults for finding in fault_findings.of_heal(fault)),
+        *(finding for fault in (*test.faults, *test.background) for finding in fault_findings.of_heal(fault)),
         *(finding for fault in test.faults for finding in fault_findings.of_effect(test, fault)),
         # an expectation about a topic counts only for tests that claim it
         *(finding for row in test.expects if not row.topic for finding in recorded.of_expectation(row)),

@@ -168,6 +168,10 @@ class TestFacts:
     took: list[Took] = field(default_factory=list)
     seen: list[Seen] = field(default_factory=list)
     faults: list[FaultRecord] = field(default_factory=list)
+    background: list[FaultRecord] = field(default_factory=list)
+    """Faults that only accompany the others, such as a load. They must be healed, and are no incident."""
+    load: kinds.LoadLine | None = None
+    load_windows: list[kinds.LoadWindow] = field(default_factory=list)
     expects: list[ExpectLine] = field(default_factory=list)
     claims: list[ClaimLine] = field(default_factory=list)
     claimed_at: int | None = None
@@ -408,7 +412,9 @@ def _take_of_fault(facts: Facts, by_name: dict[str, FaultRecord], line: Line, da
         by_name[data.fault] = _planned(data if isinstance(data, FaultPlan) else FaultPlan(data.fault), line.test)
         facts.faults.append(by_name[data.fault])
         if line.test:
-            _test(facts, line.test).faults.append(by_name[data.fault])
+            test = _test(facts, line.test)
+            beside = isinstance(data, FaultPlan) and data.about is not None and data.about.background
+            (test.background if beside else test.faults).append(by_name[data.fault])
     fault = by_name[data.fault]
     fault.kinds.add(line.kind)
     match data:
@@ -491,6 +497,10 @@ def _take_observation(test: TestFacts, data: LineData) -> bool:
             test.rings.append(data)
         case kinds.NicLoad():
             test.nic_loads.append(data)
+        case kinds.LoadLine():
+            test.load = data
+        case kinds.LoadWindow():
+            test.load_windows.append(data)
         case BackupLine():
             test.backups.append(data)
         case kinds.TasksLine():

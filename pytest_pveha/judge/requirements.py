@@ -14,6 +14,7 @@ from itertools import product
 from typing import Any, Final, Protocol
 
 from pytest_pveha.judge import recorded
+from pytest_pveha.judge.claims import ClaimVerdict
 from pytest_pveha.judge.coverage import earlier_proofs
 from pytest_pveha.judge.records import Facts, TestFacts, mapping, strings
 from pytest_pveha.judge.rules import SINCE
@@ -27,6 +28,8 @@ NOT_PROVEN: Final = "not proven"
 NOT_APPLICABLE: Final = "not applicable"
 WARNING: Final = "warning"
 """The answer if all tests that apply are accepted, and one warns or the site's design rules one out."""
+MEASURED_SINCE: Final = 5
+"""The first version of the rules for judging in which a question about speed needs a measurement."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +48,8 @@ class Requirement:
     """A measure. If any accepted test of the run claims it of a node, that is a result for this node, too."""
     by_any: bool = False
     """Whether any of its tests answers it, and so do the checks before the first fault and after the last."""
+    measured_by: tuple[str, ...] = ()
+    """Measures of speed. A test that claims them proves nothing unless one of them has a value."""
     newer: bool = False
     """Whether released versions lacked its tests. A journal that lists none of them isn't asked this question."""
 
@@ -126,7 +131,12 @@ REQUIREMENTS: Final = (
         ("quorum/test_slow_network.py", "quorum/test_saturation.py"),
         newer=True,
     ),
-    Requirement("osd-failure", "Ceph survives the failure of an OSD", ("storage/test_osd_failure.py",)),
+    Requirement(
+        "osd-failure",
+        "Ceph survives the failure of an OSD, and performs while it rebuilds",
+        ("storage/test_osd_failure.py",),
+        measured_by=("load_slowdown", "rebuild_slowdown"),
+    ),
     Requirement("restore", "Backups restore completely and in time", ("backup/test_restore.py",)),
     Requirement(
         "failover-failback",
@@ -213,6 +223,8 @@ class Judged(Protocol):
     def findings(self) -> Sequence[Finding]: ...
     @property
     def means(self) -> Sequence[str]: ...
+    @property
+    def claims(self) -> Sequence[ClaimVerdict]: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -293,6 +305,7 @@ def _answer(
         *((NOT_PROVEN, _why_absent(path, left_out)) for path in _absent(requirement, rows)),
         *((NOT_PROVEN, f"{_short(name)}: {why}") for name, why in _missed(requirement, left_out, judged)),
         *((NOT_PROVEN, why) for why in _without_result(requirement, judged, tests, facts)),
+        *((NOT_PROVEN, why) for why in _unmeasured(requirement, judged, facts)),
     ]
     if findings:
         worst = verdicts.worst(verdict for verdict, _ in findings)
@@ -374,6 +387,16 @@ def _without_result(
         known |= {proof.cell.subject for proof in earlier if is_named(path, proof.test)}
         if here and (lacking := sorted(everybody - known)):
             yield f"{path.rpartition('::')[2]}: no result for {', '.join(lacking)}, in this run or an earlier one"
+
+
+def _unmeasured(requirement: Requirement, ran: Mapping[str, Judged], facts: Facts) -> Iterator[str]:
+    """Yield why accepted tests measured no speed. Journals under older rules are judged as before."""
+    if not requirement.measured_by or (facts.opened.rules or UNNUMBERED) < MEASURED_SINCE:
+        return
+    for test in ran.values():
+        claims = [claim for name in requirement.measured_by for claim in test.claims if claim.measure == name]
+        if test.verdict == "accepted" and claims and all(claim.measured is None for claim in claims):
+            yield f"{_short(test.id)} measured no writes during a rebuild: {in_words(claims[0].findings)}"
 
 
 def _tried(test: TestFacts) -> set[str]:

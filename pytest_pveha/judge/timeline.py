@@ -8,6 +8,7 @@ from itertools import zip_longest
 
 from pytest_pveha.judge.outages import observed
 from pytest_pveha.judge.phases import phases, zero_of
+from pytest_pveha.judge.rebuild_timeline import RebuildTimeline, rebuild_timeline
 from pytest_pveha.judge.records import PROCESSES, TestFacts, gather
 from pytest_pveha.record.journal import Line
 from pytest_pveha.record.kinds import ExpectLine, PathLine, Samples
@@ -82,6 +83,7 @@ class TestTimeline:
     broken: tuple[ChartedFault, ...] = ()
     observed: Mapping[str, str] = field(default_factory=dict)
     """Guest or service → the most that its probes saw: ``process``, ``port`` or ``application``."""
+    rebuild: RebuildTimeline | None = None
 
 
 def timelines(lines: Sequence[Line]) -> list[TestTimeline]:
@@ -103,6 +105,7 @@ def _timeline(test: TestFacts) -> TestTimeline:
         marks=_marks(test, zero),
         expectations=(*(_expectation(row, zero) for row in test.expects), *_audits(test)),
         paths=tuple(test.paths),
+        rebuild=rebuild_timeline(test, zero),
         observed={subject: observed(test, subject) for subject in {watch.subject for watch in test.watched.values()}},
         broken=tuple(
             ChartedFault(fault.proves, fault.of, fault.node or "")

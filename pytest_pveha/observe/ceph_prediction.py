@@ -190,6 +190,33 @@ def without(ceph: CephMap, osds: Iterable[int], *, noout: bool = False) -> Predi
     )
 
 
+@dataclass(frozen=True, slots=True)
+class HostRebuild:
+    """What Ceph would have to copy after the loss of a host."""
+
+    name: str
+    rebuild_bytes: int
+    receivers: int
+    by_itself: bool
+    """Whether other hosts receive the copies. If not, the receivers are the OSDs of its replacement."""
+
+
+NO_HOST = HostRebuild("", 0, 0, by_itself=False)
+
+
+def host_rebuild(ceph: CephMap) -> HostRebuild:
+    """Predict the rebuild of the host with the most data."""
+    if (largest := ceph.largest("host")) is None:
+        return NO_HOST
+    name, osds = largest
+    left = without(ceph, osds)
+    if left.clean_again:
+        return HostRebuild(name, left.rebuild_bytes, left.receivers, by_itself=True)
+    pools = ceph.osd_map.pools
+    held = sum(len(osds.intersection(pg.acting)) * _piece(ceph, pools[pg.pool]) for pg in ceph.pgs if pg.pool in pools)
+    return HostRebuild(name, held, len(osds), by_itself=False)
+
+
 def _hit(ceph: CephMap, hit: Mapping[int, int]) -> list[Pool]:
     return [pool for pool in ceph.osd_map.pools.values() if pool.id in hit]
 

@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterable, Iterator
 from datetime import datetime, timedelta
 
+from pytest_pveha.faults.ceph_load import CephLoad
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.people import FAULT_KINDS
 from pytest_pveha.run.plan import Document, PlanScene
@@ -45,6 +46,7 @@ def consent_block(
     yield f"  not_before: {begin.isoformat(timespec='seconds')}"
     yield f"  not_after: {end.isoformat(timespec='seconds')}"
     families = {family for test in tests for family in test["families"]}
+    families |= {CephLoad.family for test in tests if CephLoad.kind in test.get("may", ())}
     yield f"  faults: {_list(family for family in FAULT_KINDS if family in families)}"
     yield f"  targets: {_list(sorted(hit - never))}"
     yield f"  site_reset: {_flag(any(test['site_reset'] for test in tests))}"

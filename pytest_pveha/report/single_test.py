@@ -11,7 +11,7 @@ from typing import Any, Final
 from markupsafe import Markup
 
 from pytest_pveha.judge.timeline import ProbeTimeline, TestTimeline
-from pytest_pveha.report import badges, forecasts, margins, means, svg, words
+from pytest_pveha.report import badges, forecasts, margins, means, rebuild, svg, words
 from pytest_pveha.report.paths import matrix
 from pytest_pveha.report.timeline import Gap, gaps, worst_probes
 from pytest_pveha.terms import durations, figures
@@ -69,6 +69,7 @@ class _Test:
             "claims": [self._claim(claim) for claim in claims],
             "more_claims": len(test["claims"]) - len(claims),
             "claims_charts": self._claims_charts(),
+            "rebuild": rebuild.section(self._anchor, test, timeline.rebuild) if timeline and timeline.rebuild else None,
             "forecast": forecast[:_MOST_ROWS],
             "more_forecast": max(0, len(forecast) - _MOST_ROWS),
             "phases": self._phases(),
@@ -98,12 +99,13 @@ class _Test:
             "figure": figures.figure(claim),
             "error": figures.error(claim),
             "objective": figures.objective(claim),
-            "verdict": badges.badge(claim["verdict"]),
+            "verdict": badges.badge("reported" if _only_reported(claim) else claim["verdict"]),
         }
 
     def _claims_charts(self) -> list[dict[str, Any]]:
         """Return a chart for each measure in seconds. Each has its own axis."""
         drawn = [claim for claim in self._test["claims"] if claim["unit"] == "s" and claim["low"] is not None]
+        drawn = [claim for claim in drawn if not _only_reported(claim)]
         charts = []
         for number, name in enumerate(dict.fromkeys(claim["measure"] for claim in drawn), start=1):
             every = [claim for claim in drawn if claim["measure"] == name]
@@ -229,6 +231,10 @@ class _Test:
             }
             for expected in (self._timeline.expectations if self._timeline else ())
         ]
+
+
+def _only_reported(claim: Mapping[str, Any]) -> bool:
+    return claim["verdict"] == "accepted" and claim["objective"] is None and claim.get("op") != "none"
 
 
 def _gap_text(gap: Gap) -> str:

@@ -1,4 +1,4 @@
-"""The report's charts, as inline SVG: bars against objectives, phases as steps, outages as lanes, and small margins.
+"""The report's charts, as inline SVG: bars against objectives, phases as steps, outages as lanes, curves, margins.
 
 Coordinates are rounded to a tenth, so that the same data give the same bytes. Colours come from the page's style (dark
 mode, print), and from presentation attributes where a policy blocks it. Thickness, hatching and words show the same
@@ -22,6 +22,7 @@ _ROW = 30.0
 _TOP = 34.0
 _CAPTION = 14.0
 _MARGIN = 140.0
+_AXIS, _PANEL, _HEADING = 56.0, 96.0, 46.0
 _CHAR = 7.3
 """Mean width of a character of 13 px in the fonts the page asks for."""
 
@@ -43,6 +44,8 @@ _PAINT = {
     **dict.fromkeys(("label", "figure", "inside", "flag"), f'fill="{_INK}"'),
     **dict.fromkeys(("tick", "demand"), f'fill="{_SOFT}" font-size="11.5"'),
     **dict.fromkeys(("plate", "number"), 'fill="#fff"'),
+    "curve": f'fill="none" stroke="{_BLUE}" stroke-width="2"',
+    "band": f'fill="{_LINE}" opacity=".55"',
     "hatch": 'fill="#fff" opacity=".35"',
 }
 """How a class looks where the page's style is missing."""
@@ -100,6 +103,15 @@ class Mark:
     number: int
     at: float
     label: str
+
+
+@dataclass(frozen=True, slots=True)
+class Curve:
+    """A quantity over time: seconds after the fault, each with its value."""
+
+    label: str
+    points: tuple[tuple[float, float], ...]
+    logarithmic: bool = False
 
 
 def bars(ident: str, title: str, description: str, rows: Sequence[Bar]) -> Markup:
@@ -163,6 +175,45 @@ def lanes(
         parts.append(_line("fault", scale.x(0.0), 18.0 * tiers + 24, scale.x(0.0), height))
     parts += [scale.labels(y=18.0 * tiers), *(_flag(scale, mark, y) for mark, y in flags)]
     return _chart(ident, title, description, height, parts)
+
+
+def curves(ident: str, title: str, description: str, rows: Sequence[Curve], band: Segment | None) -> Markup:
+    """Draw curves below each other over one time axis, with the fault as a line, and one named span shaded."""
+    times = [at for row in rows for at, _ in row.points]
+    scale = _Scale(min([0.0, *times]), max([0.0, *times]), _AXIS, WIDTH - 24)
+    parts = []
+    for index, row in enumerate(rows):
+        top = _HEADING + (_PANEL + _HEADING) * index
+        if band is not None:
+            low, high = scale.x(band.start), scale.x(band.end)
+            parts.append(_rect("band", low, high, top, _PANEL))
+            parts.append(_text("demand", (low + high) / 2, top - 4, band.answer, anchor="middle"))
+        parts += [_line("fault", scale.x(0.0), top, scale.x(0.0), top + _PANEL), _curve(scale, row, top)]
+    height = (_PANEL + _HEADING) * len(rows)
+    return _chart(ident, title, description, height + 20, [*parts, scale.labels(y=height)])
+
+
+def _curve(scale: _Scale, row: Curve, top: float) -> Markup:
+    values = [value for _, value in row.points if value > 0] or [1.0]
+    power = math.ceil(math.log10(max(values)))
+    if row.logarithmic:
+        least = min(math.floor(math.log10(min(values))), power - 1)
+        levels = [10.0**exponent for exponent in range(least, power + 1)]
+    else:
+        most = next(10.0**power * part for part in (0.2, 0.4, 0.6, 1.0, 2.0) if 10.0**power * part >= max(values))
+        levels = [0.0, most / 2, most]
+
+    def y(value: float) -> float:
+        low, high = levels[0], levels[-1]
+        share = math.log(max(value, low) / low, high / low) if row.logarithmic else value / high
+        return top + _PANEL * (1 - share)
+
+    parts = [_text("label", 0.0, top - 16, row.label + " (logarithmic)" * row.logarithmic, anchor="start")]
+    for level in levels:
+        parts.append(_line("grid", _AXIS, y(level), WIDTH - 24, y(level)))
+        parts.append(_text("tick", _AXIS - 8, y(level) + 4, f"{level:g}", anchor="end"))
+    points = " ".join(f"{_n(scale.x(at))},{_n(y(value))}" for at, value in row.points)
+    return Markup("").join([*parts, Markup('<polyline {} points="{}"/>').format(_look("curve"), points)])
 
 
 def margin(

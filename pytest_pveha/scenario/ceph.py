@@ -10,10 +10,19 @@ from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ceph.daemon import OsdDaemon
 from pytest_pveha.handles.ceph.maps import OsdMap
 from pytest_pveha.handles.node import Node
+from pytest_pveha.judge import Measure, estimated_rebuild_time, rebuild_time
 from pytest_pveha.observe import ceph, ceph_map
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.ceph_map import ASK, told_by
-from pytest_pveha.observe.ceph_prediction import ASSUMED_RATE, CephMap, Prediction, without
+from pytest_pveha.observe.ceph_prediction import (
+    ASSUMED_RATE,
+    NO_HOST,
+    CephMap,
+    HostRebuild,
+    Prediction,
+    host_rebuild,
+    without,
+)
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
 
@@ -53,6 +62,8 @@ class Outlook:
     """Seconds after which what is down is marked out; 0: never."""
     mons: tuple[str, ...]
     """Those that are left."""
+    host: HostRebuild = NO_HOST
+    """What the rebuild of the host with the most data would have to copy."""
 
     @property
     def out_within(self) -> str:
@@ -77,6 +88,11 @@ class Outlook:
     def nothing_to_copy(self) -> str:
         """Why no copies are made while the OSD is away; empty where they are."""
         return "" if self.told.clean_again and self.told.rebuild_bytes else self.unproven or self.told.in_words
+
+    @property
+    def duration(self) -> Measure:
+        """The rebuild's duration: measured if the test waits for its end, and otherwise estimated."""
+        return estimated_rebuild_time(self) if self._too_long else rebuild_time(self)
 
     @property
     def _too_long(self) -> bool:
@@ -145,6 +161,7 @@ def outlook(observer: Observer, *nodes: Node, osds: tuple[OsdDaemon, ...] = (), 
         without(maps, lost, noout=noout),
         _down_out(observer),
         tuple(name for name in reply.quorum if name not in names),
+        host_rebuild(maps),
     )
 
 

@@ -12,7 +12,7 @@ from pytest_pveha.judge.registry import MEASURES, UNWATCHED
 from pytest_pveha.observe.audits import CLUSTER
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.kinds import ClaimLine, Note
-from pytest_pveha.scenario.objectives import Default, Objective
+from pytest_pveha.scenario.objectives import Default, Objective, Unset
 
 
 class Claims:
@@ -76,9 +76,10 @@ class Claims:
                 subject=guest.sid if guest else measure.subject,
                 params=measure.params,
                 op=op,
-                objective=value,
+                objective=None if isinstance(value, Unset) else value,
                 unit=measure.unit,
                 default=isinstance(value, Default),
+                reported=isinstance(value, Unset),
                 package=defined.get("package", ""),
                 module=defined.get("module", ""),
             ).write_to(self._observer.write)

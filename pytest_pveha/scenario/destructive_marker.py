@@ -8,6 +8,7 @@ from typing import Any
 
 from pytest_pveha.errors import UsageError
 from pytest_pveha.faults.catalogue import by_kind
+from pytest_pveha.faults.ceph_load import CephLoad
 from pytest_pveha.faults.means import injected
 from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.inventory import Inventory, parse_duration
@@ -54,8 +55,10 @@ class Declared:
         return cls(str(words.get("blast", "")), expected, kinds, may, **flags)
 
     def on_site(self, inventory: Inventory) -> Declared:
-        """Return the same with the faults that this site's nodes get instead of a power cut."""
-        return replace(self, breaks=injected(self.breaks, inventory), may=injected(self.may, inventory))
+        """Return the same with this site's stand-ins for a power cut, and without a load that is switched off."""
+        no_load = inventory.ceph is not None and not inventory.ceph.load.enabled
+        may = tuple(kind for kind in self.may if not (no_load and kind == CephLoad.kind))
+        return replace(self, breaks=injected(self.breaks, inventory), may=injected(may, inventory))
 
     def with_another_master(self) -> Declared:
         """Return the same for a test before which another node may be made CRM master; see ``Scenario.hand_over``."""

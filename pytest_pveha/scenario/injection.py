@@ -134,6 +134,11 @@ class Injection:
             self._guard.allow(fault, victim)
         observer, standing = self._observer, self._session.standing
         site = observer.site
+        if fault.is_background:
+            self._guard.interlock(fault.reach, standing)
+            with self._session.injected(fault, name, at_most=request.at_most, grace=request.grace):
+                yield
+            return
         if not standing:
             self._watch.await_members()
         resets = victims if fault.may_reset and not fault.reach.act.undone_by else ()

@@ -27,6 +27,14 @@ class Default(float):
     __slots__ = ()
 
 
+class Unset(float):
+    """Stands for an objective that the inventory doesn't set, and that has no default. The value is only reported."""
+
+    __slots__ = ()
+
+
+UNSET = Unset()
+
 LIVE = 10.0
 """Seconds a VM may be away in a live migration: 0.03 to 0.15 were measured, and a restart takes longer than this."""
 
@@ -63,6 +71,11 @@ class Objectives:
             value if key in block.model_fields_set else Default(value)
             for key, value in (("slowdown", block.slowdown), ("rebuild_slowdown", block.rebuild_slowdown))
         )
+        self.unset = UNSET
+        self.rebuild_time = block.rebuild_time or UNSET
+        self.host_rebuild_time = block.host_rebuild_time or UNSET
+        self.rebuild_latency = block.rebuild_latency * 1000 if block.rebuild_latency else UNSET
+        """Milliseconds."""
         self.fence_margin = block.fence_margin
         self.fence_path = block.fence_path
         self.rtt, self.jitter = block.rtt * 1000, block.jitter * 1000

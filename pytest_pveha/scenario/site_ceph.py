@@ -7,9 +7,11 @@ from __future__ import annotations
 
 import pytest
 
+from pytest_pveha.faults.ceph_load import LoadTerms
 from pytest_pveha.handles.ceph import Ceph
 from pytest_pveha.handles.ceph.daemon import OsdDaemon
 from pytest_pveha.handles.node import Node
+from pytest_pveha.inventory import Inventory
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.scenario.ceph import Outlook, osds_on, outlook
 from pytest_pveha.scenario.ruled_out import rule_out
@@ -18,9 +20,15 @@ from pytest_pveha.scenario.ruled_out import rule_out
 class SiteCeph(Ceph):
     """Ceph by the API of the cluster, and by its own tools on the nodes."""
 
-    def __init__(self, observer: Observer) -> None:
+    def __init__(self, observer: Observer, inventory: Inventory | None = None) -> None:
         super().__init__(observer.site.ceph._api)
         self._observer = observer
+        self._inventory = inventory
+
+    @property
+    def load(self) -> LoadTerms:
+        """What the inventory says about a load on a scratch image; for ``faults.ceph_load``."""
+        return LoadTerms.of(self._inventory)
 
     def osds_of(self, node: Node) -> tuple[OsdDaemon, ...]:
         """Return the OSDs on this node that are up and in; skip the test if there are none."""

@@ -238,6 +238,8 @@ ANSWERS: dict[str, Point] = {
     "backfills": _point("whether lost copies are made again"),
     "recovery_speed": _point("bytes per second at which copies are made again"),
     "rebuild_burden": _point("seconds by which writes take longer while copies are made again"),
+    "load_write_times": _point("shares of a load's writes, each with the seconds that they take", "rebuilding"),
+    "image_watched": _point("whether a client has the scratch image open, so that it can't be removed"),
     # backups
     "backup": _point("a backup that the site begins with, and how many are newer", "newer"),
     "backups_encrypted": _point("whether backups are encrypted"),

@@ -6,6 +6,10 @@ from pytest_pveha.judge import (
     answer_slowdown,
     flaps,
     full_ratios,
+    host_rebuild_time,
+    load_latency,
+    load_slowdown,
+    load_throughput,
     lost_writes,
     rebuild_slowdown,
     rebuilt,
@@ -43,7 +47,7 @@ def test_killed_osd_comes_back(victim, ceph, guests, faults, run, objectives):
     run.claim(flaps([osd]), none=True)
 
 
-@pytest.mark.destructive(blast="one OSD", expected="13 min", breaks=("osd-lost",))
+@pytest.mark.destructive(blast="one OSD", expected="13 min", breaks=("osd-lost",), may=("ceph-load",))
 @pytest.mark.roles("other")
 @pytest.mark.needs(ceph=True)
 def test_lost_osd_is_rebuilt(victim, ceph, guests, faults, run, objectives):
@@ -52,7 +56,7 @@ def test_lost_osd_is_rebuilt(victim, ceph, guests, faults, run, objectives):
     loss = ceph.loss_of(osd)
     run.watch(guests)
     run.watch_ceph()
-    with faults.osd_lost(osd):
+    with faults.ceph_load(osd, ceph.load), faults.osd_lost(osd):
         run.expect(ceph_state.as_predicted(loss.told), within="3 min")
         run.expect(loss.given_up(osd), within=loss.out_within)
         run.expect(loss.begun(), within="3 min")
@@ -62,6 +66,13 @@ def test_lost_osd_is_rebuilt(victim, ceph, guests, faults, run, objectives):
     run.hold("20 s")
     run.expect(ha.answering(guests), within="2 min")
 
+    run.claim(loss.duration, at_most=objectives.rebuild_time)
+    run.claim(host_rebuild_time(loss), at_most=objectives.host_rebuild_time)
+    run.claim(load_throughput(during=False), at_least=objectives.unset)
+    run.claim(load_throughput(during=True), at_least=objectives.unset)
+    run.claim(load_latency(during=False), at_most=objectives.unset)
+    run.claim(load_latency(during=True), at_most=objectives.rebuild_latency)
+    run.claim(load_slowdown(), at_most=objectives.rebuild_slowdown)
     run.claim(write_stall(guests), at_most=objectives.write_stall)
     run.claim(rebuild_slowdown(guests, loss.nothing_to_copy), at_most=objectives.rebuild_slowdown)
     run.claim(write_slowdown(guests), at_most=objectives.slowdown)

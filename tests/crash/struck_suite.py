@@ -238,6 +238,13 @@ def test_osd_lost(osd, faults, in_force):
     in_force(faults.osd_lost(osd, at_most=LIMIT))
 
 
+@breaks("ceph-load", blast="nothing")
+@pytest.mark.roles("other")
+def test_ceph_load(osd, ceph, faults, in_force):
+    """A node writes to a scratch image."""
+    in_force(faults.ceph_load(osd, ceph.load, at_most=LIMIT))
+
+
 @breaks("ceph-network-cut", blast="one node's OSDs")
 @pytest.mark.roles("other")
 def test_ceph_network_cut(victim, faults, in_force):

@@ -52,7 +52,7 @@ HERE = Path(__file__).parent
 SUITE = HERE / "struck_suite.py"
 LINES = ("fault.plan", "fault.arm", "fault.inject", "fault.effect", "fault.heal", "fault.healed", "fault.close")
 WAYS = ("kill", "kill-both", "abandoned", "sigterm", "ctrl-c", "exception", "disk-full", "unplugged")
-OF_CEPH = ("osd-killed", "osd-lost", "ceph-network-cut", "noout")
+OF_CEPH = ("osd-killed", "osd-lost", "ceph-network-cut", "noout", "ceph-load")
 NO_BMCS: dict[str, Any] = {"bmcs": [{"state": "absent"}], "boot_seconds": 60}
 ON_FIBRE = ("storage-path-loss@fibre", "storage-cut@fibre")
 OTHER_MEANS = ("kernel-crash@pdu", "daemon-killed@none", "room-power-cut@pdu", *ON_FIBRE)
@@ -337,7 +337,7 @@ def trouble(truth: list[dict[str, Any]], found: Snapshot, *, placed: bool = True
 
 
 def _osds(truth: list[dict[str, Any]]) -> dict[str, str]:
-    """What is not as it was of Ceph: OSDs that are down or out, flags that are set, networks that are cut."""
+    """What is not as it was of Ceph: OSDs that are down or out, flags, scratch images, networks that are cut."""
     found: dict[str, str] = {}
     for event in truth:
         kind = event["kind"]
@@ -347,6 +347,8 @@ def _osds(truth: list[dict[str, Any]]) -> dict[str, str]:
             found[f"the place of osd.{event['osd']}"] = "out" if kind == "osd_out" else ""
         elif kind == "ceph_flag":
             found[event["flag"]] = "set" if event["set"] else ""
+        elif kind == "rbd_image":
+            found[event["image"]] = "left" if event["exists"] else ""
         elif kind == "ceph_link":
             found[f"{event['node']}'s {event['network']} network"] = "" if event["up"] else "down"
     return found

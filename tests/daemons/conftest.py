@@ -15,7 +15,14 @@ from lab import Lab, lacking
 
 from pytest_pveha.faults import ceph as faults
 
-OF_CEPH = ("test_ceph_both.py", "test_ceph_network.py", "test_ceph.py", "test_ceph_faults.py", "test_ceph_guest.py")
+OF_CEPH = (
+    "test_ceph_both.py",
+    "test_ceph_network.py",
+    "test_ceph.py",
+    "test_ceph_faults.py",
+    "test_ceph_guest.py",
+    "test_ceph_load.py",
+)
 """Files that need a Ceph, which is large and takes long to begin: three workers of pytest-xdist's have one."""
 OF_CLUSTERS = (
     "test_both.py", "test_qnetd.py", "test_corosync.py", "test_small_suites.py", "test_small_site.py",

@@ -127,6 +127,19 @@ SITES: dict[str, Played] = {
         }
     ),
     "ceph for guests": played({"ceph": {}, "guests": CANARIES}),
+    # a healthy rebuild takes 95 s, that of a host 100 s, and 99 of 100 writes at most 40 ms
+    "ceph with objectives": played(
+        {
+            "ceph": {},
+            "objectives": {
+                "tiers": {"gold": {"rto": "5 min"}, "silver": {"rto": "8 min"}},
+                "rebuild_latency": "100 ms",
+                "rebuild_time": "3 min",
+                "host_rebuild_time": "3 min",
+            },
+        },
+        {"ceph": {"fill": 0.01, "down_out": "20 s"}},
+    ),
     "small ceph": played(
         {"ceph": {}, "guests": CANARIES, "objectives": {"tiers": {"gold": {"rto": "5 min"}}, "settle": "6 h"}},
         {"ceph": {"fill": 0.005}},

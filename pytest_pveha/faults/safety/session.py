@@ -139,7 +139,8 @@ class Session:
             FaultArm(name, armed.nodes, armed.seconds, armed.outlives_reboot).write_to(observer.write)
             _tell_how_few(fault, name, observer, armed)
             # a look may take ten seconds: a trial that it makes longer is over right after it
-            self._sentinel.begin(name, fault.reach, at_most + grace if trial else at_most)
+            if not fault.is_background:
+                self._sentinel.begin(name, fault.reach, at_most + grace if trial else at_most)
             self._watch()
             with fault.watching(observer):
                 _inject(fault, name, observer)

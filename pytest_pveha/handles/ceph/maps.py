@@ -50,6 +50,10 @@ class Pool:
     needed: int = 1
     """Copies, or pieces of an erasure-coded pool, that are needed to read data."""
     erasure: bool = False
+    for_rbd: bool = False
+    quota_bytes: int = 0
+    quota_objects: int = 0
+    """0 means no quota."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -225,6 +229,9 @@ def _pool(row: JsonObject, profiles: Mapping[str, JsonObject]) -> Pool:
         row.count("pg_num"),
         needed,
         erasure,
+        "rbd" in row.part("application_metadata").values,
+        row.count("quota_max_bytes", 0),
+        row.count("quota_max_objects", 0),
     )
 
 

@@ -13,6 +13,7 @@ from pytest_pveha.judge.measures.harm import *
 from pytest_pveha.judge.measures.paths import *
 from pytest_pveha.judge.measures.process_overlaps import *
 from pytest_pveha.judge.measures.quorum import *
+from pytest_pveha.judge.measures.rebuilds import *
 from pytest_pveha.judge.measures.resets import *
 from pytest_pveha.judge.measures.restores import *
 from pytest_pveha.judge.measures.ring_margin import *

@@ -74,6 +74,7 @@ class CephWitness:
             ("ceph/health", " ".join((status.health, *(_complaint(status, check) for check in status.checks)))),
             ("ceph/mons", " ".join(sorted(status.quorum)) or "none"),
             ("ceph/osds", f"{status.osds_up} up {status.osds_in} in of {status.osds}"),
+            ("ceph/in", str(status.osds_in)),
             ("ceph/full", " ".join(full) or "no"),
             ("ceph/states", status.in_words),
         ):
@@ -90,6 +91,8 @@ class CephWitness:
             ("ceph/hurt", "yes" if status.inactive or status.osds_up < status.osds else "no"),
         ):
             self._observer.note(what, value, asked, answered, "ceph")
+        if copying and asked.mono >= self._map_due:  # the count changes at every look
+            self._observer.note("ceph/lacking", str(status.degraded + status.misplaced), asked, answered, "ceph")
 
     def _note_osds(self) -> None:
         asked = self._clock.now()

@@ -7,13 +7,16 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
-from pytest_pveha.sim.defects.definition import defect
+from pytest_pveha.sim.defects.definition import Catch, defect
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
     from pytest_pveha.sim.world.ceph import Ceph
     from pytest_pveha.sim.world.ceph.model import Group, Osd
     from pytest_pveha.sim.world.model import Node
+
+
+_REBUILT = "suites/storage/test_osd_failure.py::test_lost_osd_is_rebuilt[other-1]"
 
 
 def _once_it_runs(site: Site, act: Callable[[Ceph], None]) -> None:
@@ -110,7 +113,7 @@ def ceph_flag_forgotten(site: Site) -> None:
 @defect(
     "what was on a lost OSD is never rebuilt elsewhere: backfills wait for ever (with a `ceph` block)",
     "osd_max_backfills was set to 0 during a migration, or the mClock scheduler gives recovery nothing",
-    caught_by="suites/storage/test_osd_failure.py::test_lost_osd_is_rebuilt[other-1]",
+    caught_by=_REBUILT,
     verdict="rejected",
     finds="rebuild-stalled",
     site="ceph for guests",
@@ -123,7 +126,7 @@ def recovery_never_ends(site: Site) -> None:
 @defect(
     "a lost OSD is rebuilt at a fiftieth of the speed (with a `ceph` block)",
     "recovery was throttled for the clients' sake, or the cluster network fell back to 100 Mbit/s",
-    caught_by="suites/storage/test_osd_failure.py::test_lost_osd_is_rebuilt[other-1]",
+    caught_by=_REBUILT,
     verdict="rejected",
     finds="ceph-not-clean",
     naming=("backfill_wait",),
@@ -137,20 +140,81 @@ def rebuild_too_slow(site: Site) -> None:
 @defect(
     "while copies are made again each write of a client takes a quarter of a second longer (with a `ceph` block)",
     "osd_max_backfills was raised, or the mClock profile set to high_recovery_ops, to get through a migration",
-    caught_by="suites/storage/test_osd_failure.py::test_lost_osd_is_rebuilt[other-1]",
+    caught_by=_REBUILT,
     verdict="accepted",
     finds="rebuild_slowdown",
     site="ceph for guests",
     long=True,
+    also=[Catch(_REBUILT, "accepted", site="ceph", long=True, finds="load_slowdown")],
 )
 def rebuild_starves_clients(site: Site) -> None:
     site.replace("rebuild_burden", lambda seconds: seconds * 20)
 
 
 @defect(
+    "while copies are made again, two of a hundred writes take 0.4 s (with a `ceph` block)",
+    "one slow disk that takes part in the rebuild; the mean hardly shows it",
+    caught_by=_REBUILT,
+    verdict="rejected",
+    finds="load_latency",
+    site="ceph with objectives",
+    long=True,
+)
+def rebuild_delays_some_writes(site: Site) -> None:
+    site.replace("load_write_times", lambda times, rebuilding: [*times[:-1], (0.02, 0.4)] if rebuilding else times)
+
+
+@defect(
+    "a lost OSD is rebuilt at a third of the speed (with a `ceph` block)",
+    "recovery was throttled during a busy week, and stayed so",
+    caught_by=_REBUILT,
+    verdict="rejected",
+    finds="rebuild_time",
+    site="ceph with objectives",
+    long=True,
+)
+def rebuild_throttled(site: Site) -> None:
+    site.replace("recovery_speed", lambda speed: speed / 3)
+
+
+@defect(
+    "Ceph has grown to five times the data for which its objectives were written (with a `ceph` block)",
+    "guests were added for years, and nobody thought of the time that a rebuild takes",
+    caught_by=_REBUILT,
+    verdict="accepted",
+    finds="host_rebuild_time",
+    naming=("an estimate",),
+    site="ceph with objectives",
+    long=True,
+)
+def ceph_outgrew_its_objectives(site: Site) -> None:
+    def grow(ceph: Ceph) -> None:
+        for group in (group for pool in ceph.pools.values() for group in pool.groups):
+            group.bytes *= 5
+        for osd in ceph.osds.values():
+            osd.used *= 5
+
+    _once_it_runs(site, grow)
+
+
+@defect(
+    "a client keeps the scratch image open, so it can't be removed (with a `ceph` block)",
+    "a backup or mirroring tool that opens every new image of the pool",
+    caught_by=_REBUILT,
+    verdict="dirty",
+    finds="not-healed",
+    naming=("ceph-load",),
+    site="ceph with objectives",
+    long=True,
+)
+def scratch_image_stays(site: Site) -> None:
+    site.replace("image_watched", lambda watched: True)
+
+
+@defect(
     "the last OSD of each host is so full that it cannot take what its neighbour has (with a `ceph` block)",
     "a replacement disk that is smaller than the others, and no warning before 85 %",
-    caught_by="suites/storage/test_osd_failure.py::test_lost_osd_is_rebuilt[other-1]",
+    caught_by=_REBUILT,
     verdict="not proven",
     finds="ceph-rebuild-too-big",
     site="ceph for guests",
@@ -167,7 +231,7 @@ def survivor_nearly_full(site: Site) -> None:
 @defect(
     "an OSD that was started again dies 20 s later, five times (with a `ceph` block)",
     "a damaged disk that is read only after a while, or too little memory for its recovery",
-    caught_by="suites/storage/test_osd_failure.py::test_lost_osd_is_rebuilt[other-1]",
+    caught_by=_REBUILT,
     verdict="rejected",
     finds="flaps",
     site="ceph for guests",

@@ -17,6 +17,7 @@ from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.faults.bonds import BondMemberLoss
 from pytest_pveha.faults.catalogue import FAULTS, Faults, from_plan
 from pytest_pveha.faults.ceph import CephNetworkCut, NooutSet, OsdKilled, OsdLost
+from pytest_pveha.faults.ceph_load import CephLoad
 from pytest_pveha.faults.crash import DaemonKilled, DaemonsFrozen, KernelCrash
 from pytest_pveha.faults.fault import Danger, Fault, Reach, params, planned
 from pytest_pveha.faults.guest import BridgeDown, GuestKilled, GuestMoved
@@ -114,6 +115,7 @@ SAMPLES: tuple[Fault, ...] = (
         ((0, 1.0), (1, 0.5)), mon=True, cidr="10.2.0.0/24", guests=("vm:101",),
     ),
     NooutSet("n1"),
+    CephLoad("pveha-0a1b2c3d-ceph-load-1", "n1", "vmdata", 1 << 30, 1 << 14, 100, 8, 7200.0),
     StoragePathLoss("pveha-0a1b2c3d-path-1", ("n1",), "san", "0x51", (), (("n1", "sdb"),), (("n1", "sdb"),), (), 30.0),
     StorageFailover("san", "storage-failover-1", ("n1",), (("10.0.7.7", 3260),), (("n1", "sdb"),), (), ("vm:1",)),
     StorageCut("pveha-0a1b2c3d-storage-cut-1", ("n1", "n2"), "nfs", (("10.0.7.7", 2049),), ("vm:1",), 30.0, 43.0, None),
@@ -151,7 +153,7 @@ def test_an_old_plan_line_is_judged_as_a_new_one(fault: Fault) -> None:
     """Lines of earlier versions do not say what the judge needs to know: it knows the same of them."""
     told = json.loads(json.dumps(planned(fault)))
     del told["about"]["down"], told["about"]["hung"]  # for the rules for every test, which don't judge such lines
-    if told["about"].pop("means", "") == "isolation":
+    if told["about"].pop("means", "") == "isolation" or fault.is_background:
         return  # no earlier version had it
     plan = FaultPlan(f"{fault.kind}-1", told["type"], told["params"])
     assert old_plans.about(plan) == AboutFault.from_json(told["about"])

@@ -10,6 +10,7 @@ from pytest_pveha.sim.world.ceph.crush import CrushRule
 from pytest_pveha.sim.world.ceph.digest import Digest
 from pytest_pveha.sim.world.ceph.groups import Groups
 from pytest_pveha.sim.world.ceph.io import Io
+from pytest_pveha.sim.world.ceph.load import Images
 from pytest_pveha.sim.world.ceph.model import FLAGS, Group, Mon, Pool
 from pytest_pveha.sim.world.ceph.mons import Managers, Mons
 from pytest_pveha.sim.world.ceph.osds import Osds
@@ -40,6 +41,7 @@ class Ceph(CephMap):
         self.managers = Managers(self, self.mons, [mon.node for mon in self.mons.all.values() if mon.node])
         self.pools |= {pool.name: pool for pool in self._pools()}
         self.io = Io(self)
+        self.images = Images(self, self.io)
         self.groups = Groups(self, self.io)
         self.recovery = Recovery(self)
         self.progress = Progress(self)

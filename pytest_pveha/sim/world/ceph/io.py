@@ -27,6 +27,8 @@ class Io:
         self._ceph = ceph
         self.blocked: dict[str, int] = {}
         """Pools that answer nothing, and since when (ns)."""
+        self.dragged = 0.0
+        """Seconds by which writes are slower now."""
         self._slow_until = 0
 
     def follow(self) -> None:
@@ -48,6 +50,7 @@ class Io:
 
     def drag(self, seconds: float) -> None:
         """Make writes to the guests' storages that many seconds slower."""
+        self.dragged = seconds
         for storage in self._ceph.storages():
             storage.drag(seconds)
 

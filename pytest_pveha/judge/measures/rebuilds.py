@@ -1,0 +1,384 @@
+"""How long Ceph's rebuild takes, and how fast a load writes before and during it.
+
+Method: docs/explanation/method.md, "Ceph's rebuild".
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, Final, Protocol
+
+from pytest_pveha.errors import Inconclusive, NothingToMeasure
+from pytest_pveha.judge.intervals import Span, changes
+from pytest_pveha.judge.measured import Measured, between
+from pytest_pveha.judge.measures.writes import mean_of, write_ratio
+from pytest_pveha.judge.records import SECOND, TestFacts, integer
+from pytest_pveha.judge.registry import UNWATCHED, Definition, Measure
+from pytest_pveha.record import latency
+from pytest_pveha.record.kinds import LoadWindow, Seen
+
+BEFORE: Final = "the load before the fault"
+DEGRADED: Final = "the load while the OSD was down"
+REBUILDING: Final = "the load during the rebuild"
+
+LAG: Final = 8 * SECOND
+"""By how much (ns) Ceph's status may be late: OSDs report every 5 s (mgr_stats_period), and the manager every 2 s."""
+
+LEAST_LOAD: Final = 9 * SECOND
+"""The least time (ns) of writes that gives figures: two of the load's windows."""
+
+UNSEEN: Final = 8 * SECOND
+"""How much (ns) of a phase may lack writes: its last window ends in the next phase."""
+
+LEAST_DATA, LEAST_TIME = 2**30, 30 * SECOND
+"""A rebuild of fewer bytes, or one seen for a shorter time (ns), consists mostly of peering and gives no rate."""
+
+_MIB: Final = 2**20
+_CLEAN: Final = "ceph-not-clean"
+"""The code of the expectation that all placement groups are active+clean."""
+_FASTER: Final = "Check the speed of Ceph's cluster network and disks, and what throttles recovery (mClock's profile)"
+_CLIENTS_FIRST: Final = "Give clients priority over recovery, for example with Ceph's mClock profile high_client_ops"
+
+
+class Work(Protocol):
+    """What a rebuild has to copy, by Ceph's maps."""
+
+    @property
+    def rebuild_bytes(self) -> int: ...
+
+    @property
+    def receivers(self) -> int: ...
+
+
+class HostWork(Work, Protocol):
+    """The same for a whole host."""
+
+    @property
+    def name(self) -> str: ...
+
+    @property
+    def by_itself(self) -> bool: ...
+
+
+class Loss(Protocol):
+    """What Ceph's maps predict of the loss of an OSD."""
+
+    @property
+    def told(self) -> Work: ...
+
+    @property
+    def host(self) -> HostWork: ...
+
+    @property
+    def nothing_to_copy(self) -> str: ...
+
+
+# --- when ------------------------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class Rebuild:
+    """The moments (mono ns) of a rebuild."""
+
+    broken: int
+    """When the OSD was lost."""
+    begin: Span
+    """When Ceph marked it out."""
+    end: Span | None
+    """When all placement groups were active+clean; None if the OSD returned before."""
+    healed: int
+
+    @property
+    def surely(self) -> Span:
+        """The time in which it was surely under way."""
+        return self.begin[1], self.end[0] if self.end else self.healed
+
+
+def rebuild_of(test: TestFacts) -> Rebuild:
+    """Return when Ceph rebuilt while the test's fault was in force.
+
+    Raises:
+        Inconclusive: no OSD was seen to be marked out.
+    """
+    fault = test.fault()
+    if fault is None or fault.before is None or fault.heal_at is None:
+        raise Inconclusive("no fault was injected and healed")
+    broken, healed = fault.before, fault.heal_at
+    outs = (seen for seen in changes(test, "ceph/in") if _number(seen.new) < _number(seen.old))
+    out = next((seen for seen in outs if broken < seen.high <= healed), None)
+    if out is None:
+        raise Inconclusive("Ceph was not seen to mark an OSD out")
+    states = [seen for seen in changes(test, "ceph/unclean") if out.high <= seen.high <= healed]
+    ends = [(seen.low, seen.high) for seen in states[-1:] if seen.new == "0"]
+    # the test may see the end first, and then heals at once
+    met = (row for row in test.expects if (row.code, row.outcome) == (_CLEAN, "met"))
+    ends += [(row.low or out.low, row.high) for row in met if row.high and out.high <= row.high <= healed]
+    end = next(((max(out.low, low - LAG), high) for low, high in ends), None)
+    return Rebuild(broken, (out.low, out.high), end, healed)
+
+
+def _number(text: str | None) -> float:
+    """Return the count; NaN, which is neither less nor greater than any, if it is none."""
+    return int(text) if text and text.isascii() and text.isdigit() and len(text) < 19 else math.nan
+
+
+# --- how long --------------------------------------------------------------------------------------------------------
+
+
+def judge_rebuild_time(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
+    """Return the time from the OSD's being marked out until all placement groups were active+clean."""
+    del subject
+    rebuild = rebuild_of(test)
+    if rebuild.end is None:
+        raise Inconclusive("the end of the rebuild was not seen")
+    took = between(max(0, rebuild.end[0] - rebuild.begin[1]), rebuild.end[1] - rebuild.begin[0])
+    return replace(took, about=f"about {_gib(integer(params.get('bytes')) or 0)}")
+
+
+@Definition(
+    judge_rebuild_time,
+    "s",
+    above="Ceph took {value} to rebuild one OSD (objective: {objective})",
+    remedy=_FASTER,
+)
+def rebuild_time(loss: Loss) -> Measure:
+    """How long Ceph took to rebuild the lost OSD, from its being marked out."""
+    if loss.nothing_to_copy:
+        return Measure(params={UNWATCHED: loss.nothing_to_copy}, subject="one OSD")
+    return Measure(params={"bytes": loss.told.rebuild_bytes}, subject="one OSD")
+
+
+def _whole_rebuild(test: TestFacts, size: int) -> float:
+    """Return the seconds of the whole rebuild: as seen, or else if it had gone on at the same speed.
+
+    Raises:
+        NothingToMeasure: it was too small or too short to give a rate.
+    """
+    rebuild = rebuild_of(test)
+    if size < LEAST_DATA:
+        raise NothingToMeasure(f"a rebuild of only {size / _MIB:.0f} MiB gives no usable rate")
+    begin = sum(rebuild.begin) / 2
+    if rebuild.end is not None:
+        seen_for = whole = sum(rebuild.end) / 2 - begin
+    else:
+        counts = [seen for seen in changes(test, "ceph/lacking") if begin <= seen.high <= rebuild.healed]
+        seen_for, whole = _extrapolated([seen for seen in counts if _number(seen.new) >= 0], begin)
+    if seen_for < LEAST_TIME:
+        raise NothingToMeasure(f"the rebuild was seen for only {seen_for / SECOND:.0f} s, which gives no usable rate")
+    return whole / SECOND
+
+
+def _extrapolated(counts: Sequence[Seen], begin: float) -> tuple[float, float]:
+    """Return for how long the number of missing copies was seen to fall, and when it would be zero since ``begin``."""
+    first = max(counts, key=lambda seen: _number(seen.new), default=None)  # it grows while groups still peer
+    if first is None or (made := _number(first.new) - _number(counts[-1].new)) <= 0:
+        raise Inconclusive("the rebuild was not seen to make progress")
+    last = counts[-1]
+    seen_for = last.high - first.high
+    return seen_for, last.high - begin + _number(last.new) * seen_for / made
+
+
+def judge_estimate(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
+    """Return the seconds for the claim's ``work``, if each receiving OSD is as fast as in the test's rebuild."""
+    del subject
+    size, receivers, work, sharers = (
+        integer(params.get(key)) or 0 for key in ("bytes", "receivers", "work_bytes", "work_receivers")
+    )
+    if min(receivers, sharers) <= 0:
+        raise Inconclusive("no OSD is known that would receive the copies")
+    rate = size / _whole_rebuild(test, size) / receivers
+    seconds = work / (rate * sharers)
+    step = 10 if seconds < 600 else 60 if seconds < 7200 else 600  # more digits would feign precision
+    seconds = math.ceil(seconds / step) * step
+    about = f"an estimate: {_gib(work)} to {sharers} OSD{'s' * (sharers > 1)}, at {rate / _MIB:.1f} MiB/s per OSD"
+    if params.get("waits"):
+        about += "; Ceph can't rebuild this host elsewhere, so the time begins when the host is replaced"
+    return Measured(seconds, seconds, seconds, "s", about=about)
+
+
+def _estimate(loss: Loss, work: Work, subject: str, **more: bool) -> Measure:
+    if loss.nothing_to_copy:
+        return Measure(params={UNWATCHED: loss.nothing_to_copy}, subject=subject)
+    seen = {"bytes": loss.told.rebuild_bytes, "receivers": loss.told.receivers}
+    wanted = {"work_bytes": work.rebuild_bytes, "work_receivers": work.receivers}
+    return Measure(params={**seen, **wanted, **more}, subject=subject)
+
+
+@Definition(
+    judge_estimate,
+    "s",
+    above="Ceph would take an estimated {value} to rebuild one OSD (objective: {objective})",
+    remedy=_FASTER,
+    level="warning",
+)
+def estimated_rebuild_time(loss: Loss) -> Measure:
+    """How long the rebuild of the lost OSD would have taken if it had gone on as it began."""
+    return _estimate(loss, loss.told, "one OSD")
+
+
+@Definition(
+    judge_estimate,
+    "s",
+    above="Ceph would take an estimated {value} to rebuild {subject} (objective: {objective})",
+    remedy=_FASTER,
+    title="estimated rebuild time",
+    level="warning",
+)
+def host_rebuild_time(loss: Loss) -> Measure:
+    """An estimate of how long the rebuild of the host with the most data would take."""
+    return _estimate(loss, loss.host, f"host {loss.host.name}", waits=not loss.host.by_itself)
+
+
+def _gib(size: int) -> str:
+    return f"{size / 2**30:.1f} GiB"
+
+
+# --- the load --------------------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class Writes:
+    """The load's writes in one phase."""
+
+    seconds: float
+    block: int
+    took: Counter[int]
+    """Step of ``record.latency`` → number of writes."""
+    hung: int
+    """Writes that had been waiting for a second or longer when the phase ended."""
+
+    @classmethod
+    def of(cls, windows: Sequence[LoadWindow], block: int) -> Writes:
+        """Return the writes of these windows, of which there is at least one."""
+        took: Counter[int] = Counter()
+        for window in windows:
+            took.update(dict(window.took))
+        return cls(sum(window.until - window.since for window in windows) / SECOND, block, took, windows[-1].hung)
+
+    @property
+    def throughput(self) -> float:
+        """MiB a second."""
+        return self.took.total() * self.block / _MIB / self.seconds
+
+    @property
+    def mean(self) -> tuple[float, float]:
+        """The mean seconds of a write, and three standard errors of that. Needs at least one write.
+
+        The slowest of each hundred is left out: a few writes wait for peering in every rebuild.
+        """
+        middles, left = Counter[int](), self.took.total() - self.took.total() // 100
+        for step, count in sorted(self.took.items()):
+            middles[sum(latency.span(step)) // latency.STEP] = min(count, left)
+            left -= min(count, left)
+        mean, error = mean_of(middles)  # it takes these twentieths of a millisecond for hundredths of a second
+        return mean / 200, error / 200
+
+    def percentile(self, percent: int) -> Measured:
+        """Return the milliseconds within which that share of the writes returned, by the nearest rank."""
+        rank = -(-(self.took.total() + self.hung) * percent // 100)
+        spans = [(latency.span(step), count) for step, count in self.took.items()]
+        low = _ranked([*((span[0], count) for span, count in spans), (SECOND, self.hung)], rank)
+        high = _ranked([(span[1], count) for span, count in spans], rank) if spans else None
+        if low is None or high is None:
+            return Measured(None, (low or 0) / 1e6, None, "ms", censored=True)
+        return Measured((low + high) / 2e6, low / 1e6, high / 1e6, "ms")
+
+
+def _ranked(counts: Sequence[tuple[int, int]], rank: int) -> int | None:
+    """Return the value at that rank, counted from 1; None if there are fewer."""
+    for value, count in sorted(counts):
+        if count and (rank := rank - count) <= 0:
+            return value
+    return None
+
+
+def writes_in(test: TestFacts, phase: str) -> Writes:
+    """Return the writes of the windows that ended in that phase.
+
+    Raises:
+        NothingToMeasure: there was no load, or the phase was too short.
+        Inconclusive: the load's log doesn't cover the phase.
+    """
+    if test.load is None or test.load.why_not:
+        raise NothingToMeasure(test.load.why_not if test.load else "the test started no load")
+    rebuild = rebuild_of(test)
+    first = min((window.since for window in test.load_windows), default=0)
+    broken, out = rebuild.broken, rebuild.begin[0]
+    phases = {BEFORE: (first, broken), DEGRADED: (broken, out), REBUILDING: (out, rebuild.surely[1])}
+    if phase not in phases:
+        raise Inconclusive(f"this version does not know {phase!r}")
+    begin, end = phases[phase]
+    windows = [window for window in test.load_windows if begin < window.until <= end]
+    covered = sum(window.until - window.since for window in windows)
+    if end - begin - covered > UNSEEN:
+        raise Inconclusive(f"the load's log covers only {covered / SECOND:.0f} of {(end - begin) / SECOND:.0f} s")
+    if min(covered, end - begin) < LEAST_LOAD:
+        what = "the rebuild" if phase == REBUILDING else "that time"
+        raise NothingToMeasure(f"{what} was too short to measure the load; repeat the test when Ceph has more data")
+    return Writes.of(windows, test.load.block)
+
+
+def _of_load(*, during: bool) -> Measure:
+    return Measure(subject=REBUILDING if during else BEFORE)
+
+
+def judge_load_throughput(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
+    """Return the MiB a second that the load wrote in that phase."""
+    del params
+    rate = writes_in(test, subject).throughput
+    return Measured(rate, rate, rate, "MiB/s")
+
+
+@Definition(
+    judge_load_throughput,
+    "MiB/s",
+    below="{subject} wrote only {value} (objective: {objective})",
+    remedy=_CLIENTS_FIRST,
+    title="throughput",
+)
+def load_throughput(*, during: bool) -> Measure:
+    """How many MiB a second the load wrote before the fault, or during the rebuild. Its rate is the limit."""
+    return _of_load(during=during)
+
+
+def judge_load_latency(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
+    """Return the 99th percentile of the write times in that phase."""
+    del params
+    return writes_in(test, subject).percentile(99)
+
+
+@Definition(
+    judge_load_latency,
+    "ms",
+    above="1 in 100 writes of {subject} took {value} or longer (objective: {objective})",
+    remedy=_CLIENTS_FIRST,
+    title="99th-percentile latency",
+)
+def load_latency(*, during: bool) -> Measure:
+    """Within how many milliseconds 99 of 100 writes of the load returned, before the fault or during the rebuild."""
+    return _of_load(during=during)
+
+
+def judge_load_slowdown(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
+    """Return how many times as long a write of the load took during the rebuild as before the fault."""
+    del subject, params
+    before, during = writes_in(test, BEFORE), writes_in(test, REBUILDING)
+    if min(before.took.total(), during.took.total()) < 2:
+        raise Inconclusive("hardly any write of the load returned")
+    ratio = write_ratio(before.mean, during.mean, "during the rebuild")
+    return replace(ratio, value=None, high=None) if during.percentile(99).censored else ratio
+
+
+@Definition(
+    judge_load_slowdown,
+    "times",
+    above="the load's writes took {value} as long while Ceph rebuilt (objective: {objective})",
+    remedy=_CLIENTS_FIRST,
+    title="slowdown",
+)
+def load_slowdown() -> Measure:
+    """How many times as long a write of the load takes during the rebuild as before the fault."""
+    return _of_load(during=True)

@@ -1,0 +1,55 @@
+"""The data of the report's section on Ceph's rebuild: the load's writes over time, and in each phase."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass
+
+from pytest_pveha.errors import Inconclusive
+from pytest_pveha.judge.claims import evaluate
+from pytest_pveha.judge.measures import rebuilds
+from pytest_pveha.judge.measures.rebuilds import BEFORE, DEGRADED, REBUILDING, Writes, rebuild_of, writes_in
+from pytest_pveha.judge.records import SECOND, TestFacts
+from pytest_pveha.judge.registry import MODULES
+from pytest_pveha.record.kinds import LoadLine
+
+
+@dataclass(frozen=True, slots=True)
+class RebuildTimeline:
+    """A rebuild under load. Times are seconds since the fault."""
+
+    load: LoadLine
+    windows: tuple[tuple[float, Writes], ...]
+    """Each window's writes, with its middle."""
+    phases: tuple[tuple[str, Writes], ...]
+    rebuilding: tuple[float, float] | None
+    remarks: tuple[tuple[str, str, str], ...]
+    """For each claim about the rebuild: its measure, its subject, and how its value came about or why it has none."""
+
+
+def rebuild_timeline(test: TestFacts, zero: int) -> RebuildTimeline | None:
+    """Return the test's rebuild; None if it asked for no load."""
+    if test.load is None:
+        return None
+    phases, span = [], None
+    for phase in (BEFORE, DEGRADED, REBUILDING):
+        with suppress(Inconclusive):
+            phases.append((phase, writes_in(test, phase)))
+    with suppress(Inconclusive):
+        rebuild = rebuild_of(test)
+        end = sum(rebuild.end) / 2 if rebuild.end else rebuild.healed
+        span = (sum(rebuild.begin) / 2 - zero) / SECOND, (end - zero) / SECOND
+    judged = [evaluate(test, claim) for claim in test.claims if MODULES.get(claim.measure) == rebuilds.__name__]
+    return RebuildTimeline(
+        test.load,
+        tuple(
+            (((window.since + window.until) / 2 - zero) / SECOND, Writes.of([window], test.load.block))
+            for window in test.load_windows
+        ),
+        tuple(phases),
+        span,
+        tuple(
+            (claim.measure, claim.subject, claim.measured.about if claim.measured else claim.findings[0].text)
+            for claim in judged
+        ),
+    )
