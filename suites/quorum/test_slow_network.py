@@ -8,7 +8,7 @@ from pytest_pveha.judge import downtime, fences, membership_changes, token_wait,
 @pytest.mark.destructive(blast="nothing", expected="35 s", breaks=("slow-network",))
 @pytest.mark.needs(links=2)
 def test_slow_and_lossy_link(nodes, guests, ring, faults, run):
-    """When corosync's preferred link is slow and loses packets, no node leaves and no guest is interrupted."""
+    """When corosync's preferred link is slow and lossy, it stays within its token timeout, and no node leaves."""
     run.watch(guests, nodes)
     run.witness(nodes)
     with faults.slow_link(nodes, loss=1):
@@ -25,7 +25,7 @@ def test_slow_and_lossy_link(nodes, guests, ring, faults, run):
 @pytest.mark.destructive(blast="nothing", expected="35 s", breaks=("slow-network",))
 @pytest.mark.needs(nodes=2)
 def test_slow_links_of_one_node(node, nodes, guests, ring, faults, run):
-    """When all corosync links of one node are slow and uneven, no node leaves and no guest is interrupted."""
+    """When all of corosync's links to one node are slow, it stays within its token timeout, and no node leaves."""
     run.watch(guests, nodes)
     run.witness(nodes)
     with faults.slow_node(node):
@@ -43,7 +43,7 @@ def test_slow_links_of_one_node(node, nodes, guests, ring, faults, run):
 @pytest.mark.roles("other")
 @pytest.mark.needs(rooms=2)
 def test_slow_links_between_rooms(room, nodes, guests, ring, faults, run):
-    """When corosync's links between the rooms are slow and uneven, no node leaves and no guest is interrupted."""
+    """When corosync's links between the rooms are slow, it stays within its token timeout, and no node leaves."""
     run.watch(guests, nodes)
     run.witness(nodes)
     with faults.slow_room(room):
