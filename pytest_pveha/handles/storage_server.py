@@ -206,6 +206,6 @@ def _drives(site: Site, behind: set[str], deadline: Callable[[], Deadline]) -> l
 
 def _image(storage: Defined, drive: Drive) -> str:
     """Return the file of a disk on that NFS storage (pve-storage, Plugin.pm); empty for anything else."""
-    name = drive.volume.partition(":")[2]
-    plain = storage.type == NFS and drive.storage == storage.name and not drive.medium and name.count("/") == 1
-    return f"{storage.path}/images/{name}" if plain else ""
+    name = "/".join(drive.volume.partition(":")[2].split("/")[-2:])  # a linked clone names its base first
+    is_file = storage.type == NFS and drive.storage == storage.name and name.endswith((".raw", ".qcow2", ".vmdk"))
+    return f"{storage.path}/images/{name}" if is_file and not drive.medium else ""
