@@ -27,9 +27,10 @@ _FABRICS = ("iscsi", "fc", "fcoe")
 """Transports of disks that are surely on a SAN (lsblk(8), TRAN)."""
 _WORKS = ("ready", "ghost", "i/o pending")
 """What the checker says of a path that can take over. A ghost is a standby controller's."""
-_LATE = 16.0
+_LATE = 35.0
 """Seconds by which multipath may miss an iSCSI path for longer than its portal was silent. It fails the path after 10 s
-at the earliest, and reinstates it up to 26 s after the portal's return (seen with multipath-tools 0.11's defaults)."""
+at the earliest, and may reinstate it only at its second check after the login, 45 s after the portal's return (39 s
+were seen with multipath-tools 0.11's defaults)."""
 _FIELD = re.compile(r"^\s*([A-Za-z][A-Za-z ]+): (.*?)\s*$|^\s*Attached scsi disk (\S+)")
 _PORTAL = re.compile(r"\[?(.+?)\]?:(\d{1,5}),-?\d+")
 _DEVICE = re.compile(r"[a-z][a-z0-9-]{0,30}")

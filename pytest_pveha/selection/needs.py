@@ -23,9 +23,9 @@ from pytest_pveha.selection.targets import (
 
 WORDS = (
     "any_bmc", "backup", "bmcs", "ceph", "even", "feeds", "guests", "links", "live_restore", "losses", "mains",
-    "manual_failover", "nodes", "pbs", "proxmox", "quorum_device", "replication", "restore", "rooms", "second_link",
-    "services", "storage_failover", "storage_network", "storages", "switch_hand", "switches", "tiebreaker",
-    "tiebreaker_node", "whole_tiers",
+    "manual_failover", "nodes", "pbs", "proxmox", "quorum_device", "replication", "restore", "rooms", "san",
+    "second_link", "services", "storage_failover", "storage_network", "storages", "switch_hand", "switches",
+    "tiebreaker", "tiebreaker_node", "whole_tiers",
 )  # fmt: skip
 """The arguments of the marker ``needs``."""
 
@@ -157,6 +157,12 @@ def _missing(item: pytest.Item, needs: dict[str, Any], inventory: InventoryFile)
         return unmanned
     if needs.get("storage_failover") and (nobody := _no_failover(item, inventory)):
         return nobody
+    if (
+        needs.get("san")
+        and (played := inventory.model.simulator)
+        and all(one.type != "san" for one in played.storages.values())
+    ):
+        return "the simulated site has no storage of type san"
     if needs.get("feeds") and not feeds(inventory):
         return "the inventory names no power feed on which a part of the nodes hangs alone"
     if needs.get("manual_failover") and not (

@@ -79,7 +79,7 @@ def lose_each(links, node, served, nodes, guests, faults, run, objectives):
 @pytest.mark.destructive(
     blast="one node's guests on that storage: their writes pause", expected="2 min", breaks="storage-path-loss"
 )
-@pytest.mark.needs(storages=True)
+@pytest.mark.needs(storages=True, san=True)
 def test_loss_of_one_path(served, nodes, guests, faults, run, objectives):
     """When a node loses any one path to its SAN, requests go on in time and without errors, and the path returns."""
     node = nodes.busiest_on(served)
@@ -89,7 +89,7 @@ def test_loss_of_one_path(served, nodes, guests, faults, run, objectives):
 @pytest.mark.destructive(
     blast="the guests whose disks lie there: their writes pause", expected="2 min", breaks="storage-path-loss"
 )
-@pytest.mark.needs(storages=True)
+@pytest.mark.needs(storages=True, san=True)
 def test_loss_of_a_portal(served, nodes, guests, faults, run, objectives):
     """When all nodes lose any one portal of a SAN, requests go on in time and without errors, and all paths return."""
     lose_each(nodes.links_to(served), None, served, nodes, guests, faults, run, objectives)

@@ -83,8 +83,6 @@ def test_the_table_knows_what_each_site_lacks(here: whole_run.Place) -> None:
         on_site = applies - may_be_accepted
         assert {test.partition("::")[2] for test in on_site} <= {
             "test_bond_member_loss",
-            "test_loss_of_one_path",
-            "test_loss_of_a_portal",
             "test_in_its_turn_after_others",
             "test_live_restored_beside_itself",
             "test_a_second_node_is_lost_meanwhile",

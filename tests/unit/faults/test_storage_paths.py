@@ -92,7 +92,7 @@ def test_healthy_sites_have_no_finding(site: Any, node: San) -> None:
         (san(BARE), "lvm-on-multipath", "fail"),
         (san(WHOLE, Lun("3699", (replace(A, device="x"), replace(B, device="y")))), "lun-without-multipath", "warning"),
         (san(UNQUEUED), "multipath-queueing", "warning"),
-        (san(replace(WHOLE, queues=75.0)), "multipath-queueing", "warning"),
+        (san(replace(WHOLE, queues=94.0)), "multipath-queueing", "warning"),
         (san(over(FIBRE[0], replace(FIBRE[1], hba="0x21"))), "storage-paths-apart", "warning"),
         (San(), "luns-alike", "fail"),
     ],
@@ -121,7 +121,7 @@ def storage(observer: Any, name: str = "vault") -> Served:
 @pytest.mark.parametrize(
     ("lun", "seconds", "advice"),
     [
-        (WHOLE, 104, "raise no_path_retry"),
+        (WHOLE, 85, "raise no_path_retry"),
         (over(*FIBRE), 120, "raise no_path_retry"),
         (replace(WHOLE, queues=math.inf), None, ""),
         (UNQUEUED, 5, "set no_path_retry"),
