@@ -12,7 +12,6 @@ _KEPT = (
     "feeds",
     "objectives",
     "ceph",
-    "storages",
     "quorum_device",
     "replication",
     "organisation",
@@ -50,6 +49,7 @@ def rehearsal(written: Mapping[str, Any], simulator: Mapping[str, Any] | None) -
         "guests": {sid: _guest(guest) for sid, guest in written.get("guests", {}).items()},
         "services": {name: _guest(service) for name, service in written.get("services", {}).items()},
         **{name: written[name] for name in _KEPT if name in written},
+        "storages": _storages(written.get("storages", {})),
         "backup": _backup(written.get("backup", {}), block),
         "alerts": {key: value for key, value in written.get("alerts", {}).items() if key == "every"},
         "consent": _without(written.get("consent", {}), "approval"),
@@ -61,6 +61,12 @@ def rehearsal(written: Mapping[str, Any], simulator: Mapping[str, Any] | None) -
 
 def _without(block: Mapping[str, Any], *keys: str) -> dict[str, Any]:
     return {key: value for key, value in block.items() if key not in keys}
+
+
+def _storages(storages: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the storages without their health commands, which ask the real site, and those that have nothing else."""
+    kept = {name: _without(block, "healthy", "healthy_within") for name, block in storages.items()}
+    return {name: block for name, block in kept.items() if block or "healthy" not in storages[name]}
 
 
 def _backup(backup: Mapping[str, Any], simulator: Mapping[str, Any]) -> dict[str, Any]:

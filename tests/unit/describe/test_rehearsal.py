@@ -47,3 +47,9 @@ def test_only_nodes_with_a_bmc_have_one_in_the_copy() -> None:
     copy = load(Path("copy.yml"), text.encode()).model
     assert {name: has.bmc for name, has in controls(copy).items()} == {"pve1": False, "pve2": True, "pve3": True}
     assert list(copy.levels) == ["softdog"]
+
+
+def test_a_copy_asks_no_real_storage_for_its_health() -> None:
+    written = by_id(data_of(EXAMPLE))
+    written["storages"] = {"drbd": {"healthy": ["x"]}, "vsan": {"healthy": ["x"], "redundant": True}, "nas": {}}
+    assert rehearsal(written, None)["storages"] == {"vsan": {"redundant": True}, "nas": {}}
