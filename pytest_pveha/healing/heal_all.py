@@ -16,6 +16,7 @@ from pytest_pveha.clock import Clock, LiveClock
 from pytest_pveha.errors import EvidenceError, HealFailed, PvehaError, SiteBusy, SiteError
 from pytest_pveha.extensions import load_usable
 from pytest_pveha.faults.safety.dead_man import STORE, DeadMen, Kept, remembered
+from pytest_pveha.handles import timed_reads
 from pytest_pveha.handles.canary import sweep
 from pytest_pveha.handles.cluster_lease import (
     HALF_MADE,
@@ -212,7 +213,9 @@ def _recalled(kept: Kept, tell: Tell) -> None:
 
 
 def _sweep(site: Site, tell: Tell) -> None:
-    """Remove the runs' ledgers from all canaries. Report guests where this fails: the writer there ends by itself."""
+    """End the nodes' timed reads, and remove the runs' ledgers from all canaries. Both also end by themselves."""
+    if site.served:
+        site.nodes.tried(lambda node: timed_reads.stop(node, site.clock.deadline(SWEEP)))
     for guest in site.guests.canaries:
         try:
             node = site.cluster.guests(site.clock.deadline(SWEEP))[guest.sid].node

@@ -21,4 +21,4 @@ def add_entries(config: pytest.Config, verdict: Verdict) -> None:
         )
         for writer in writers:
             for report in reports:
-                writer.pytest_runtest_logreport(report)  # type: ignore[attr-defined]
+                writer.pytest_runtest_logreport(report)

@@ -278,9 +278,10 @@ def test_storage_cut(served, faults, in_force):
 
 
 @breaks("storage-path-loss", blast="the guests of a storage")
-def test_storage_path_loss(served, nodes, faults, in_force):
+def test_storage_path_loss(served, nodes, faults, run, in_force):
     """No node reaches one port of a SAN."""
-    in_force(faults.storage_path_loss(served, nodes.links_to(served)[0]))
+    with run.timed_reads(served, nodes):
+        in_force(faults.storage_path_loss(served, nodes.links_to(served)[0]))
 
 
 @breaks("storage-failover", blast="the guests of a storage")

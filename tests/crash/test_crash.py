@@ -266,6 +266,7 @@ def left_on(observer: Observer) -> list[str]:
         found += [f"{node.name}: {table}" for table in tables if "pveha" in table]
         found += [f"{node.name}: {device}" for device in shaping.devices(node, deadline)]
         found += [f"{node.name}: a stream"] * ("# pveha-" in node.command(deadline, "ps", "-eww", "-o", "args="))
+        found += [f"{node.name}: timed reads"] * ("pveha-reads" in node.disk.names("/run", deadline))
     holder = lease_holder(site.nodes, site.clock)
     return [*found, *([f"the lease of {holder}"] if holder is not None else [])]
 
