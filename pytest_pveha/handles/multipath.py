@@ -98,9 +98,14 @@ class Lun:
     """Whether the node's own system is on it."""
 
     @property
+    def late(self) -> float:
+        """Seconds that multipath may add to a silence of all ports."""
+        return _LATE if self.device and any(path.session for path in self.paths) else 0.0
+
+    @property
     def outlasts(self) -> float:
         """Seconds for which all ports may be silent before queued requests fail."""
-        return max(0.0, self.queues - _LATE * any(path.session for path in self.paths))
+        return max(0.0, self.queues - self.late)
 
     @property
     def working(self) -> tuple[Path, ...]:

@@ -54,6 +54,11 @@ class Served:
     def is_readable(self) -> bool:
         return bool(self.luns or self.images)
 
+    @property
+    def late(self) -> float:
+        """Seconds that multipath may add to a cut of all paths."""
+        return max((lun.late for _, lun, _ in self.paths()), default=0.0)
+
     def guests_on(self, nodes: Iterable[str]) -> tuple[str, ...]:
         names = set(nodes)
         return tuple(sid for sid in self.guests if self.homes.get(sid) in names)

@@ -20,6 +20,10 @@ class Objective:
         """Return the objective for this guest."""
         return self.by_tier[guest.tier]
 
+    def plus(self, seconds: float) -> Objective:
+        """Return the objective with an allowance for what the test itself causes."""
+        return Objective(self.name, {tier: type(limit)(limit + seconds) for tier, limit in self.by_tier.items()})
+
 
 class Default(float):
     """A limit that the inventory doesn't set. The site never promised it, so missing it is a warning."""

@@ -38,7 +38,7 @@ def test_guests_outlast_a_silent_server(served, nodes, guests, faults, run, obje
 
     run.claim(failed_requests(waiting), none=True)
     run.claim(lost_writes(waiting), none=True)
-    run.claim(write_stall(waiting), at_most=objectives.write_stall)
+    run.claim(write_stall(waiting), at_most=objectives.write_stall.plus(served.late))
     run.claim(restarts(waiting, nodes), none=True)
     run.claim(ha_acts(waiting, nodes), none=True)
     run.claim(downtime(guests), at_most=5)

@@ -222,7 +222,8 @@ def test_what_cannot_be_told_is_not_broken(site: str) -> None:
 
 
 ELSEWHERE = {"clock-too-vague", "ha-armed-unknown", "survival-unknown", "ha-rule-not-understood", "stale-lock"}
-"""Objections that unit tests show, or a readiness test."""
+ELSEWHERE |= {"storage-not-healthy", "storage-health-unknown"}
+"""Objections that unit tests show, or a readiness test, or test_storage_health.py."""
 
 
 def test_every_objection_is_shown_by_a_running_site() -> None:

@@ -22,7 +22,7 @@ POLLING = 5
 RECOVERY = 5
 _PING = (5.0, 10.0)
 """Seconds until a silent portal is noticed: noop_out_interval and noop_out_timeout are 5 s each."""
-_BACK = (11.0, 26.0)
+_BACK = (11.0, 39.0)
 """Seconds until iscsid has logged in again, and the checker has seen that (seen with multipath-tools 0.11)."""
 
 

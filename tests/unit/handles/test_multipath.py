@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import math
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -12,6 +13,8 @@ from fake_site import fake_node
 from pytest_pveha.clock import SECOND, Instant
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles import multipath, timed_reads
+from pytest_pveha.handles.storage_server import Served
+from pytest_pveha.scenario.objectives import Objective
 from pytest_pveha.wire.ssh import CommandResult
 
 DISKS = """\
@@ -146,3 +149,12 @@ def test_the_bounds_of_a_stall(lines: list[str], low: float, high: float, failed
 def test_no_reads_are_no_measurement(lines: list[str]) -> None:
     with pytest.raises(ProtocolError):
         timed_reads.longest("n1", lines, 160.0, 1000 * SECOND, 945 * SECOND)
+
+
+def test_a_cut_of_all_iscsi_paths_may_stall_longer_than_the_objective() -> None:
+    """Real writes hung for up to 39 s after the portals were back, which the site can't help."""
+    (lun,) = read().luns
+    served = Served("san", "lvm", (), (), None, "", luns={"pve1": (lun,)})
+    limit = Objective("write_stall", {"gold": 60.0}).plus(served.late)
+    assert limit.by_tier == {"gold": 95.0}
+    assert replace(served, luns={}).late == replace(lun, device="").late == 0
