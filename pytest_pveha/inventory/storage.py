@@ -32,10 +32,10 @@ OUTAGE = 60.0
 
 
 def _between(least: int, most: int, said: str) -> AfterValidator:
-    def check(size: int) -> int:
-        if not least <= size <= most:
-            raise ValueError(f"is out of range; expected a size from {said}")
-        return size
+    def check(value: float) -> float:
+        if not least <= value <= most:
+            raise ValueError(f"is out of range; expected {said}")
+        return value
 
     return AfterValidator(check)
 
@@ -55,7 +55,7 @@ class CephLoad(Block):
     """Most writes a second. With a high rate, only `depth` limits the load."""
     depth: Annotated[int, Field(ge=1, le=64)] = 8
     """Most writes at the same time."""
-    before: Annotated[PositiveDuration, Field(ge=15, le=600)] = 20.0
+    before: Annotated[PositiveDuration, _between(15, 600, "15 s to 10 min")] = 20.0
     """How long the load is measured before the fault, from 15 s to 10 min."""
 
 
