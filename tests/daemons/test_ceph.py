@@ -13,7 +13,7 @@ from pytest_pveha.handles.ceph.maps import CrushStep, Take
 from pytest_pveha.observe import ceph_map
 from pytest_pveha.observe.ceph_prediction import CephMap, Prediction, without
 
-pytestmark = [pytest.mark.daemons, needs(*TOOLS)]
+pytestmark = [pytest.mark.daemons, pytest.mark.lab, needs(*TOOLS)]
 
 WRITTEN = 400 * 2**20
 """Bytes, at the least, that were put into the pool."""

@@ -16,7 +16,7 @@ from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ceph.maps import OsdMap
 from pytest_pveha.handles.shell import each_of
 
-pytestmark = [pytest.mark.daemons, pytest.mark.usefixtures("steady_soon"), needs(*TOOLS)]
+pytestmark = [pytest.mark.daemons, pytest.mark.lab, pytest.mark.usefixtures("steady_soon"), needs(*TOOLS)]
 
 AS_SHIPPED = faults.STEADY
 

@@ -16,7 +16,7 @@ from test_ceph_network import writing
 from pytest_pveha.judge.measures import writes
 
 RBD = ("qemu-system-x86_64", "busybox", "cpio", "mke2fs", "apt-get", "/usr/lib/*/qemu/block-rbd.so")
-pytestmark = [pytest.mark.daemons, needs(*TOOLS, *RBD)]
+pytestmark = [pytest.mark.daemons, pytest.mark.lab, needs(*TOOLS, *RBD)]
 
 IMAGE = "canary"
 
