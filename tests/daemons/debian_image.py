@@ -11,7 +11,7 @@ import pytest
 from container import ALONE, BUILDING, CACHE, fetching, root_file_system
 
 INSTALLED = (
-    "udev kmod zstd xz-utils open-iscsi multipath-tools lvm2 nftables iproute2 iputils-ping corosync python3 perl"
+    "udev kmod zstd xz-utils open-iscsi multipath-tools lvm2 nftables iproute2 iputils-ping corosync python3 perl curl"
 )
 MODULES = (
     "arch block crypto lib net fs/ext4 fs/jbd2 fs/mbcache.ko.xz fs/fuse fs/configfs fs/autofs fs/nfs fs/nfs_common "
