@@ -69,16 +69,16 @@ rm -rf /tmp/kernel /usr/sbin/policy-rc.d /var/lib/apt/lists/* /var/cache/apt /us
 touch /etc/.updated /var/.updated
 """
 _OUTSIDE = r"""set -e
-cp -a "$1" "$2/root"
-cp --remove-destination /etc/resolv.conf /etc/hosts "$2/root/etc"
+cp -a "$1" "$2/tree"
+cp --remove-destination /etc/resolv.conf /etc/hosts "$2/tree/etc"
 mount --make-rprivate /
-mount -t proc proc "$2/root/proc"
-chroot "$2/root" sh -c "$3"
-umount "$2/root/proc"
-: >"$2/root/etc/resolv.conf"
-mv "$2"/root/out/* "$2"; rmdir "$2/root/out"
-mke2fs -q -t ext4 -E lazy_itable_init=0 -d "$2/root" "$2/disk.raw" 4G
-rm -rf "$2/root"
+mount -t proc proc "$2/tree/proc"
+chroot "$2/tree" sh -c "$3"
+umount "$2/tree/proc"
+: >"$2/tree/etc/resolv.conf"
+mv "$2"/tree/out/* "$2"; rmdir "$2/tree/out"
+mke2fs -q -t ext4 -E lazy_itable_init=0 -d "$2/tree" "$2/disk.raw" 4G
+rm -rf "$2/tree"
 """
 
 
