@@ -26,7 +26,7 @@ from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.ring_cards import Wiring, link_to, source_to, wiring
 from pytest_pveha.handles.ring_stats import Timeouts
-from pytest_pveha.handles.shell import ShellLine, all_of, detached, quote, whatever_comes
+from pytest_pveha.handles.shell import ShellLine, all_of, detached, each_of, quote, whatever_comes
 from pytest_pveha.handles.shell_reading import whatever_printed
 from pytest_pveha.handles.storages import HOLDS_GUESTS, ISCSI
 from pytest_pveha.inventory.people import Consent
@@ -158,7 +158,8 @@ class Saturation(Fault):
     def heal(self, observer: Observer) -> None:
         """Ask every node, even after one that doesn't answer. ``healed`` says what is left."""
         site = observer.site
-        site.nodes.named(self.nodes).tried(lambda node: node.act(site.clock.deadline(READ), "sh", "-c", self._ending))
+        ending = each_of(self._ending)
+        site.nodes.named(self.nodes).tried(lambda node: node.act(site.clock.deadline(READ), "sh", "-c", ending))
 
     def healed(self, observer: Observer) -> Answer:
         running = whatever_printed("pgrep", "-f", self._pattern)

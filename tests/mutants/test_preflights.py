@@ -466,6 +466,7 @@ ELSEWHERE = {
         ("storage_paths.py:preflight", "storage_paths.py:storage_path_loss"), f"{SAN}::test_the_last_path_is_not_taken"
     ),
     "storage_paths.py:storage_failover": f"{SAN}::test_a_failover_that_would_do_harm_is_refused",
+    "ceph_load.py:preflight": "tests/daemons/test_ceph_load.py::test_every_end_removes_the_image",
     "slow_network.py:_refuse": "tests/sim/test_slow_networks.py::test_a_slow_network_is_refused",
     "saturation.py:_refuse": "tests/sim/test_slow_networks.py::test_a_full_network_is_refused",
     **dict.fromkeys(

@@ -67,7 +67,8 @@ def test_what_ends_the_run_leaves_the_supervisor_alone(tmp_path: Path) -> None:
         supervisor = os.pidfd_open(process)
         try:
             there = Path(f"/proc/{process}")
-            assert (there / "environ").read_bytes() != b""
+            while not (there / "environ").read_bytes():  # it is empty until exec is through
+                assert not select.select([supervisor], [], [], 0.01)[0], "the supervisor has ended"
             assert not any(name.encode() in (there / "environ").read_bytes() for name in COOKIE)
             assert os.getsid(process) == process != os.getsid(run.pid)
             asked = subprocess.run(["sh", "-c", "echo -900 > /proc/self/oom_score_adj"], check=False, stderr=pipe)

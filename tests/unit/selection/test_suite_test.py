@@ -19,7 +19,7 @@ def item(module: str = "pytest_pveha.hooks.fixtures", *, waived: str = "", **mar
     nodes = {"n1": SimpleNamespace(bmc="ipmi", pdu=None, operator=None)}
     config = SimpleNamespace(stash=pytest.Stash())
     config.stash[INVENTORY] = cast(
-        "Any", SimpleNamespace(model=SimpleNamespace(waivers=[waiver], simulator=None, nodes=nodes))
+        "Any", SimpleNamespace(model=SimpleNamespace(waivers=[waiver], simulator=None, nodes=nodes, ceph=None))
     )
     fixture = SimpleNamespace(func=SimpleNamespace(__module__=module))
     made = SimpleNamespace(
