@@ -133,7 +133,7 @@ def judge_ring_latency(test: TestFacts, subject: str, params: Mapping[str, Any])
         echoes[f"{echo.source} → {echo.target}"] = echo
     name = max(echoes, key=lambda way: echoes[way].ring_average or 0.0)
     value, longest = echoes[name].ring_average or 0.0, echoes[name].ring_longest
-    about = name if longest is None else f"{name}, the longest ever {number(longest)} ms"
+    about = name if longest is None else f"{name}, the highest average {number(longest)} ms"
     return Measured(value, value, value, "ms", about=f"{about}; the slowest of {len(echoes)} ways")
 
 
