@@ -140,8 +140,14 @@ def _one(of: str, earlier: Sequence[Sample], now: Sequence[Sample]) -> Compared:
         state = "worse" if worse >= EVENTS or drastic else "watch"
     elif better >= EVENTS:
         state = "better"
-    before = statistics.median(_middle(known[_key(sample)]) for sample in alike)
-    return Compared(of, state, unit, before, _middle(alike), worse or better)
+
+    def medians(samples: Sequence[Sample]) -> tuple[float, float]:
+        return statistics.median(_middle(known[_key(sample)]) for sample in samples), _middle(samples)
+
+    before, after = medians(alike)
+    if worse and before == after:  # most values are as they were, often 0, and would hide the few that changed
+        before, after = medians([sample for sample in alike if _direction(sample, known[_key(sample)])])
+    return Compared(of, state, unit, before, after, worse or better)
 
 
 def _key(sample: Sample) -> tuple[str, str]:

@@ -159,3 +159,9 @@ def test_downtime_is_compared_with_the_same_test_if_it_hit_the_guest_then_too(be
     """The node that falls changes from run to run. An update reaches every guest."""
     earlier = [sample(before, f"{event} {n}", of="downtime", fault=fault, low=before) for n in (1, 2)]
     assert one(earlier, [sample(159, f"test {n}", of="downtime", fault=fault) for n in (1, 2)]).state == state
+
+
+def test_one_changed_value_among_many_equal_ones_is_the_one_that_is_shown() -> None:
+    earlier = [sample(20.0, str(event)) for event in range(3)]
+    row = one(earlier, [sample(20.0, "a"), sample(20.0, "b"), sample(30.0, "c")])
+    assert (row.state, row.before, row.now) == ("watch", 20.0, 30.0)
