@@ -19,7 +19,7 @@ help:
 	@echo "               the report lies in reports/latest"
 	@echo "make test      lint, types, and tests (TESTERS=$(TESTERS) at the same time)"
 	@echo "make test-slow  more whole runs on simulated sites (ten minutes)"
-	@echo "make test-daemons  the tests against real daemons, as root (LABS=$(LABS) laboratories side by side; ten to twenty minutes);"
+	@echo "make test-daemons  the tests against real daemons, as root (LABS=$(LABS) laboratories side by side; about ten minutes);"
 	@echo "               installs Debian's packages for them (AGAIN=1: only what failed the last time, one by one)"
 	@echo "make test-labs  the same for the slow laboratories: Ceph, and guests with multipath and netem (twenty minutes)"
 	@echo "make coverage  the tests again, with what they reached"
@@ -68,6 +68,8 @@ daemon-packages:
 
 test-daemons: WHICH := not lab
 test-labs: WHICH := lab
+# an emulated node needs half a CPU core
+test-labs: LABS = 2
 test-daemons test-labs:
 	@$(MAKE) --no-print-directory -j2 $(VENV)/dev.stamp daemon-packages
 	@rm -rf $(LAB_FILES) && mkdir -m 700 $(LAB_FILES)
