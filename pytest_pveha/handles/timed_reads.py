@@ -107,7 +107,7 @@ def longest(node: str, lines: Sequence[str], now: float, ours: int, since: int) 
     """Return the longest stall in a log that was read at the node's uptime ``now``, which is ``ours`` (mono ns)."""
     first = now - (ours - since) / SECOND
     last: dict[str, float] = {}
-    readable: set[str] = set()
+    refusing: set[str] = set()
     waits: list[tuple[float, float]] = []
     surely, failed, reads = 0.0, 0, 0
     for line in lines:
@@ -115,9 +115,10 @@ def longest(node: str, lines: Sequence[str], now: float, ours: int, since: int) 
             raise ProtocolError(f"node {node}: {LOG} has the line {line[:80]!r}")
         number, kind, began, ended, outcome = match[1], match[2], float(match[3]), float(match[4]), match[5]
         if outcome == "good":
-            readable.add(number)
-        # a LUN that another host has reserved refuses every read, and that isn't the fault's doing
-        if ended >= first and number in readable:
+            refusing.discard(number)
+        elif outcome == "failed" and ended < first:  # as with a LUN that another host has reserved
+            refusing.add(number)
+        if ended >= first and outcome != "begun" and number not in refusing:
             waits.append((last.get(number, began), ended))
             if kind == "disk":
                 surely, failed, reads = max(surely, ended - began), failed + (outcome == "failed"), reads + 1

@@ -37,7 +37,7 @@ _LOGIN = (0.5, 2.5)
 """Seconds until iscsid, which retries every few, has logged in again."""
 _FAILED = 3
 """Failed requests after which a guest's file system becomes read-only."""
-_FAILOVER = 20.0
+_FAILOVER = 16.0
 """Seconds in which a storage serves nobody while its other controller or server takes over."""
 
 

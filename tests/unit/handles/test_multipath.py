@@ -135,9 +135,10 @@ def log(number: int, kind: str, until: float, *waits: tuple[float, float, str]) 
         (log(0, "disk", 160) + log(1, "path", 111, (110, 125, "failed")), 0, 16.2, 0),
         (log(0, "disk", 160, (120, 140, "good")) + log(1, "path", 111, (110, 125, "failed")), 19, 31.2, 0),
         ([*log(0, "disk", 160), "1 disk 100.00 100.00 failed", "1 disk 159.90 159.90 failed"], 0, 1.2, 0),
+        (["0 disk 104.90 104.90 begun", "0 disk 104.90 159.90 failed"], 54, 56, 1),
         (log(0, "disk", 150), 0, math.inf, 0),
     ],
-    ids=["none", "map", "before the fault", "only a path", "path, then map", "never readable", "not over"],
+    ids=["none", "map", "before the fault", "only a path", "path, then map", "never readable", "first", "not over"],
 )
 def test_the_bounds_of_a_stall(lines: list[str], low: float, high: float, failed: int) -> None:
     """Only the map's reads raise the lower bound, and fail. The fault came at second 105."""
