@@ -143,7 +143,7 @@ def times_on_the_wire(log: str, since: int, until: int) -> list[float]:
 def test_a_rebuild_under_load(ceph: CephCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """Its duration contains the one by the OSDs' own times, and an estimate from its first half comes near."""
     monkeypatch.setattr(rebuilds, "LEAST_DATA", 2**24)
-    monkeypatch.setattr(rebuilds, "LEAST_TIME", 10 * SECOND)
+    monkeypatch.setattr(rebuilds, "LEAST_TIME", 5 * SECOND)
     bench = ("rados", "-p", POOL, "bench", "60", "write", "-b", "262144", "--max-objects", "500", "--no-cleanup")
     ceph.client.run(*bench, within=SETTLES)
     for key, value in (("osd_recovery_sleep", "0.2"), ("osd_max_backfills", "1")):
