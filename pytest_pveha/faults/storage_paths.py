@@ -68,7 +68,7 @@ class StoragePathLoss(Undone, Fault):
         return beyond_consent(consent, f"a path to {self.storage}", self.lasting)
 
     def preflight(self, observer: Observer) -> None:
-        """Refuse unless every LUN that loses a path, also of another storage, keeps one that works."""
+        """Refuse if any LUN would lose its last working path, including the LUNs of other storages."""
         site = observer.site
         if self.servers:
             check_free(observer, self.tag, self.nodes)

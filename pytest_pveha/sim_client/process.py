@@ -256,7 +256,7 @@ def _operator(inventory: InventoryFile, named: Operator | None, place: str, runt
 
 
 def _failover(inventory: InventoryFile, how: StorageFailover, storage: str, runtime: Path) -> dict[str, Any]:
-    """Return the simulated site's means in place of the inventory's, which would reach a real storage."""
+    """Return the simulator's failover commands or operator. The inventory's own would reach a real storage."""
     if how.operator is not None:
         return _operator(inventory, how.operator, storage, runtime)
     program = _program("controller", runtime, storage)

@@ -178,7 +178,7 @@ class Logged:
     windows: tuple[Window, ...]
     errors: tuple[str, ...]
     ahead: int
-    """Our monotonic clock minus the node's (ns); too great by at most the time of the question."""
+    """Our monotonic clock minus the node's (ns). It may be too high by up to one round trip."""
 
 
 class ScratchImage:

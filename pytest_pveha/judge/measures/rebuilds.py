@@ -267,7 +267,7 @@ class Writes:
     def mean(self) -> tuple[float, float]:
         """The mean seconds of a write, and three standard errors of that. Needs at least one write.
 
-        The slowest of each hundred is left out: a few writes wait for peering in every rebuild.
+        The slowest 1 % are left out, because a few writes wait for peering in every rebuild.
         """
         middles, left = Counter[int](), self.took.total() - self.took.total() // 100
         for step, count in sorted(self.took.items()):
