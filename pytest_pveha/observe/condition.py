@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Hashable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import wraps
 from inspect import signature
@@ -20,11 +20,17 @@ from pytest_pveha.terms.finding import Code, carrying, define
 T = TypeVar("T")
 P = ParamSpec("P")
 
+Progress = Callable[[Observer], Iterable[Hashable]]
+"""Returns marks of how far some work has come, such as a task's id with the bytes that it has sent. A mark that a wait
+hasn't seen before is progress."""
+
 SELDOM = 5.0
 """Most seconds between two questions in a long wait: the sentinel sees the site at each question, and must not miss
 harm for longer."""
 SHARE = 50
 """A long wait asks after every fiftieth of the time waited so far: precise enough, and easy on a busy cluster."""
+LOOKS = 4
+"""How often a wait looks for progress within its time limit."""
 
 _SO_FAR: dict[Verdict, str] = {"yes": "", "no": "waiting: ", "cant_tell": "can't tell yet: ", "not_there": ""}
 """What the terminal shows before the name of the condition, which says what is to become true."""
@@ -41,6 +47,8 @@ class Condition:
     code: Code = NOT_MET
     """What a test finds if it doesn't come true; see ``expectation``."""
     fields: Mapping[str, Any] = field(default_factory=dict)
+    progress: Progress | None = None
+    """The work that makes it come true. A wait then gives up only when that work has stalled."""
 
 
 def expectation(name: str, headline: str, remedy: str) -> Callable[[Callable[P, Condition]], Callable[P, Condition]]:
@@ -119,7 +127,13 @@ def each_of(members: Iterable[T], of: Callable[[T], Condition], name: str) -> Co
             return absent[0]
         return yes("; ".join(answer.saw for answer in met.values()) or "there is none")
 
-    return Condition(name, ask_all, closely=any(condition.closely for condition in conditions))
+    works = dict.fromkeys(condition.progress for condition in conditions if condition.progress)
+    return Condition(
+        name,
+        ask_all,
+        closely=any(condition.closely for condition in conditions),
+        progress=(lambda observer: [mark for work in works for mark in work(observer)]) if works else None,
+    )
 
 
 def wait_until(
@@ -134,7 +148,7 @@ def wait_until(
     """Return when the condition was seen to hold.
 
     Args:
-        within: seconds to wait.
+        within: seconds to wait. If the condition has `progress`, they count from the last look that saw some.
         every: seconds between two questions, on an even schedule.
         share: a long wait asks after this part of the time waited so far, unless the condition is watched closely.
         seldom: most seconds between two questions in a long wait.
@@ -156,6 +170,7 @@ def _wait_until(
     clock = observer.site.clock
     end = begin + round(within * SECOND)
     low = due = begin
+    work = _Work(condition.progress, observer, every=within / LOOKS, begin=begin)
     while True:
         asked = clock.now().mono
         answer = ask(condition.ask, observer)
@@ -169,6 +184,8 @@ def _wait_until(
             low = asked
         if answer.final:
             raise _missed(condition, within, answer, f"that can no longer happen: {answer.saw}")
+        if work.has_advanced(answered, last_chance=answered >= end):
+            end = answered + round(within * SECOND)
         if answered >= end:
             break
         if not condition.closely:
@@ -180,6 +197,28 @@ def _wait_until(
         raise _missed(condition, within, answer, f"not within {within:g} s; last seen: {answer.saw}")
     unseen = not_seen(condition.code, condition.name, within, answer.saw)
     raise carrying(CantTell(condition.name, within, answer.saw), unseen)
+
+
+class _Work:
+    """Follows the progress of the work that a wait depends on."""
+
+    def __init__(self, progress: Progress | None, observer: Observer, every: float, begin: int) -> None:
+        self._progress, self._observer = progress, observer
+        self._every = round(every * SECOND)
+        self._looked = begin
+        self._seen: set[Hashable] = set()
+
+    def has_advanced(self, now: int, *, last_chance: bool) -> bool:
+        """Return whether the work shows a new mark. Asks the site only now and then, and before the wait gives up."""
+        if self._progress is None or not (last_chance or now - self._looked >= self._every):
+            return False
+        self._looked = now
+        try:
+            new = set(self._progress(self._observer)) - self._seen
+        except SiteError:
+            return False
+        self._seen |= new
+        return bool(new)
 
 
 def _missed(condition: Condition, within: float, answer: Answer, why: str) -> NotMet:
