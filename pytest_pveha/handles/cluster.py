@@ -21,7 +21,7 @@ from pytest_pveha.handles.json_reply import JsonObject, an_object, kind, once, s
 from pytest_pveha.handles.node import Node
 from pytest_pveha.passes import in_parallel, once_per_pass
 from pytest_pveha.terms.guest_id import GuestId
-from pytest_pveha.wire.pve_api import PveApi, Reply, api_path
+from pytest_pveha.wire.pve_api import WHOLE_LOG, PveApi, Reply, api_path
 
 FRESH = 30
 """Seconds after which PVE considers a status timestamp old (pve-ha-manager API2/HA/Status.pm)."""
@@ -708,6 +708,11 @@ class Cluster:
             for row in self._rows("/cluster/tasks", deadline)
             if (row.count("endtime", 0) or since) >= since
         )
+
+    def task_log(self, upid: str, node: str, deadline: Deadline | None = None) -> tuple[str, ...]:
+        """Return the task's whole log so far."""
+        rows = self._rows(api_path("nodes", node, "tasks", upid, "log"), deadline, limit=WHOLE_LOG)
+        return tuple(row.word("t", "") for row in rows)
 
     def guest_identities(self, deadline: Callable[[], Deadline], guests: Mapping[str, GuestRow]) -> dict[str, str]:
         """Return the guest of each identifier that can prove a guest's identity: MAC addresses and board UUIDs in lower

@@ -15,7 +15,7 @@ from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles import schedules
 from pytest_pveha.handles.json_reply import JsonObject, once, some_rows
 from pytest_pveha.handles.node import Node
-from pytest_pveha.wire.pve_api import PveApi, api_path
+from pytest_pveha.wire.pve_api import WHOLE_LOG, PveApi, api_path
 
 _SNAPSHOT = re.compile(r"(\S*?(?:vm|subvol|basevol)-(\d+)-disk-\S+?)@__replicate_(\d+-\d+)_(\d+)__\t(\d+)")
 """A line of ``zfs list``. A snapshot is named after its job and the epoch at which the run began.
@@ -90,6 +90,12 @@ class Replication:
         path = api_path("nodes", node, "replication")
         rows = some_rows(self._api.get(path, deadline=deadline).value, f"GET {path}")
         return once(((row.word("id"), _status(row)) for row in rows), f"GET {path}")
+
+    def log(self, job: str, node: str, deadline: Deadline | None = None) -> tuple[str, ...]:
+        """Return the log of the job's present or last run."""
+        path = api_path("nodes", node, "replication", job, "log")
+        rows = some_rows(self._api.get(path, deadline=deadline, limit=WHOLE_LOG).value, f"GET {path}")
+        return tuple(row.word("t", "") for row in rows)
 
     def interval(self, schedule: str, deadline: Callable[[], Deadline]) -> float:
         """Return the most seconds between two runs of a job with that schedule; infinite if its runs end."""

@@ -30,3 +30,12 @@ STARTED: Final = (0.0, 15.0)
 
 IDLE: Final = 5.0
 """What an LRM without guests needs to take its lock."""
+
+
+def start_or_stop(memory: int) -> float:
+    """Return the seconds for which Proxmox waits for the start or shutdown of a guest with that many bytes of memory.
+
+    A start gets up to 4 s for each GiB (qemu-server 9.2.6, QemuServer/Helpers.pm, config_aware_timeout), and a shutdown
+    180 s by default (pve-container 6.1.10, LXC/Migrate.pm).
+    """
+    return max(180.0, 4 * memory / 2**30)

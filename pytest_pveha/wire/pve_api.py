@@ -57,6 +57,9 @@ _PROXY_PHASE = {
     599: "the request to it failed",
 }
 
+WHOLE_LOG = "1000000"
+"""The ``limit`` with which a log has all its lines. Otherwise PVE sends the first 50 (pve-manager, API2/Tasks.pm)."""
+
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:

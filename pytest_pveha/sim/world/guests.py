@@ -32,6 +32,8 @@ _UNIT_ENDS = {
 }
 """Why a container ended → what systemd says of its unit, whose main process is lxc-start."""
 _MIB = 1 << 20
+_REPORTS = 10.0
+"""Seconds between two lines of a migration's log."""
 _AGENT = 0.6
 """The part of the boot time after which the agent answers."""
 
@@ -214,7 +216,20 @@ class GuestActs:
             return task
         seconds = self._rng.uniform(5.5, 8.5) + self._disk_seconds(guest, target) + self._memory_seconds(guest)
         self._world.on(node, seconds, lambda: self._switch(move), f"{guest.sid} moves")
+        self._report(move, 0.0)
         return task
+
+    def _report(self, move: _Move, seconds: float) -> None:
+        """Log how much the VM has sent (wording: qemu-server 9.2.6, QemuMigrate.pm, which does so each second)."""
+        if move.task.endtime is not None:
+            return
+        speed, total = self._world.spec.migration_mib, move.guest.spec.memory_bytes / _MIB
+        if seconds:
+            amounts = f"{seconds * speed / 1024:.1f} GiB of {total / 1024:.1f} GiB"
+            move.task.log.append(f"migration active, transferred {amounts} VM-state, {speed:.1f} MiB/s")
+        if seconds + _REPORTS < self._disk_seconds(move.guest, move.target) + self._memory_seconds(move.guest):
+            later = seconds + _REPORTS
+            self._world.on(move.node, _REPORTS, lambda: self._report(move, later), f"{move.guest.sid} sends memory")
 
     def _memory_seconds(self, guest: Guest) -> float:
         return guest.spec.memory_bytes / (self._world.spec.migration_mib * _MIB)
