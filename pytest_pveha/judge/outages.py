@@ -39,7 +39,8 @@ class Outage:
 
     It began between ``start_low`` and ``start_high``, and ended between ``end_low`` and ``end_high``. ``start_low`` is
     None if the first sample was bad already, ``end_high`` if nobody saw the end. ``low`` is the time (ns) of the outage
-    that is certain: between bad answers that are never further apart than the limit.
+    that is certain: between bad answers that are never further apart than the limit. ``noticed`` is when its first
+    question had failed.
     """
 
     start_low: int | None
@@ -49,6 +50,7 @@ class Outage:
     low: int
     covered_start: bool
     covered_end: bool
+    noticed: int
 
     @property
     def high(self) -> int | None:
@@ -97,6 +99,7 @@ def _outage(
         low=_certain(bad, runs, limit, away_by(before, first)),
         covered_start=before is not None and first.first - before.last_end <= limit,
         covered_end=after is None or after.first - last.last_end <= limit,
+        noticed=first.first_end,
     )
 
 

@@ -126,10 +126,7 @@ def _probes(test: TestFacts, subject: str) -> dict[str, list[Samples]]:
 def _probe_recovery(test: TestFacts, probe: str, runs: Sequence[Samples], effect: tuple[int, int, int]) -> Recovery:
     begin, low, high = effect
     answers, limit = known(runs), test.limit(probe)
-    # an application that takes its time always has a question open, which the fault cuts short
-    patient = test.watch(probe).patience_ms is not None and asked_by(test, probe) != "tcp"
-    settled = [run for run in answers if not (patient and run.answer == "bad" and run.first < begin <= run.first_end)]
-    _good_before(probe, settled, begin, limit)
+    _good_before(probe, answers, begin, limit)
     first_bad = next((at for at, run in enumerate(answers) if run.answer == "bad" and run.last >= begin), None)
     if first_bad is None:
         raise Inconclusive(f"probe {probe} saw no outage after the fault: it does not watch what was broken")
@@ -151,15 +148,18 @@ def _probe_recovery(test: TestFacts, probe: str, runs: Sequence[Samples], effect
 def _good_before(probe: str, answers: Sequence[Samples], begin: int, limit: int) -> None:
     """Return if the probe gave good answers until the fault, else raise Inconclusive.
 
+    A question that was still open at the fault isn't a bad answer before it: the fault may have cut it short.
     After the fault nobody can ask an agent for some seconds: the API waits for the node until the cluster misses it.
     """
-    before = [run for run in answers if run.first < begin]
+    asked = [run for run in answers if run.first < begin]
+    cut_short = [run for run in asked if run.answer == "bad" and run.first_end >= begin]
+    before = [run for run in asked if run not in cut_short]
     if not before:
         raise Inconclusive(f"probe {probe} was not asked before the fault")
     last = before[-1]
     if last.answer != "good":
         raise Inconclusive(f"probe {probe} did not respond before the fault already ({last.saw})")
-    if (silent := begin - last.last_end) > limit:
+    if (silent := min([begin, *(run.first for run in cut_short)]) - last.last_end) > limit:
         raise Inconclusive(f"probe {probe} was not asked in the last {seconds_up(silent):.1f} s before the fault")
 
 

@@ -113,7 +113,7 @@ def _responded_before(test: TestFacts, probe: str, runs: Sequence[Samples], begi
     if begin and answers[0].first >= begin:
         raise Inconclusive(f"probe {probe} was not asked before the fault")
     for outage in outages(runs, test.limit(probe)):
-        if (outage.start_low is None or outage.start_high < begin) and outage.end_low >= begin:
+        if (outage.start_low is None or outage.noticed < begin) and outage.end_low >= begin:
             raise Inconclusive(f"probe {probe} did not respond {'before the fault' if begin else 'at first'} already")
 
 
@@ -129,7 +129,7 @@ def _downtime(test: TestFacts, subject: str, period: Span) -> Measured:
     endless, blind = False, ""
     for name, runs in test.probes(subject).items():
         limit, answers = test.limit(name), known(runs)
-        away = [outage for outage in outages(runs, limit) if since <= outage.start_high < until]
+        away = [outage for outage in outages(runs, limit) if since <= outage.noticed < until]
         low = max(low, sum(one.low for one in away if not touches((one.start_low or 0, one.start_high), work)))
         endless = endless or any(outage.end_high is None for outage in away)
         spans += [(outage.start_low or 0, outage.end_high) for outage in away if outage.end_high]
