@@ -28,7 +28,7 @@ MARKERS = (
 _SETTINGS = ("pytest.toml", ".pytest.toml", "pytest.ini", ".pytest.ini", "pyproject.toml", "tox.ini", "setup.cfg")
 _TAKE_PATHS = (
     *("--inventory", "--pveha-inventory", "--pveha-reports", "--pveha-signing-key", "--pveha-plan-json"),
-    *("--html", "--css"),
+    *("--pveha-continue", "--html", "--css"),
 )
 """Options of plugins that take a path. pytest-html is always there."""
 _OURS = re.compile(r"""^\s*pveha\s*=\s*["']?(true|yes|on|1)\b""", re.IGNORECASE | re.MULTILINE)
@@ -47,6 +47,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     )
     group.addoption("--pveha-preset", choices=("quick",), help="only the six classic tests, once each")
     group.addoption("--pveha-within", metavar="TIME", help='as many tests as fit into "8 h"; the next run has the rest')
+    group.addoption("--pveha-continue", metavar="RUN", help="only the tests that weren't accepted in that run's folder")
     group.addoption(
         "--pveha-baseline",
         metavar="RUN",

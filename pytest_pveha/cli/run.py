@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import shlex
 import sys
 from pathlib import Path
 
@@ -28,9 +29,11 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 def run(options: argparse.Namespace) -> int:
     """Become pytest, so that Ctrl-C and other signals reach the run itself."""
     from pytest_pveha.inventory import load
+    from pytest_pveha.selection.rest import TYPED
 
     load(options.inventory)  # pytest would report its mistakes less clearly
     words = command(options)
+    os.environ[TYPED] = shlex.join(["pveha", "run", str(options.inventory), *options.pytest])
     sys.stdout.flush()
     os.execv(words[0], words)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +15,7 @@ from pytest_pveha.record.journal import read
 from pytest_pveha.report.terminal import by_hand, detail_lines, summary_lines
 from pytest_pveha.report.words import clean
 from pytest_pveha.run.run import Run
+from pytest_pveha.selection import rest
 from pytest_pveha.terms.durations import length
 
 FAILED = 1
@@ -36,12 +37,14 @@ def conclude(
     estimate: Estimate,
     sealed: list[str],
     comparison: Mapping[str, Any] | None,
+    arguments: Sequence[str],
 ) -> None:
     """Print what is proven and what is not; with ``-v``, each test too. The last line is the verdict.
 
     Args:
         sealed: how the evidence was sealed.
         comparison: with an earlier run, as environment.json has it.
+        arguments: pytest's.
     """
     *lines, last = _summary(progress, run, verdict, comparison)
     progress.section("proven and not proven")
@@ -52,7 +55,19 @@ def conclude(
     if verdict.verdict == "dirty":
         for line in by_hand(read(run.folder / "journal.jsonl"), str(run.declared.path)):
             progress.line(line, red=True, bold=True)
+    for line in _how_to_continue(run, verdict, arguments):
+        progress.line(line)
     progress.line(last, red=verdict.verdict == "dirty")
+
+
+def _how_to_continue(run: Run, verdict: Verdict, arguments: Sequence[str]) -> list[str]:
+    """Return the command for the selected tests that aren't accepted; nothing if each of them has a result."""
+    selected = {row["id"] for row in run.asked.selected}
+    left = [word for test, word in rest.left(verdict.to_json()).items() if test in selected]
+    if run.asked.draw is not None or all(word == "rejected" for word in left):
+        return []
+    tests = f"the {len(left)} tests that are" if len(left) > 1 else "the test that is"
+    return [f"to continue with {tests} left:", f"  {rest.command(arguments, run.folder)}"]
 
 
 def conclude_incomplete(progress: Progress, run: Run, verdict: Verdict | None, why: str) -> int:

@@ -14,8 +14,7 @@ from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.selected_tests import SelectedTests, suite_tests
 from pytest_pveha.hooks.terminal_prompt import Prompt
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.planning.decision import PREDICTED, Decision, Knowledge
-from pytest_pveha.planning.predictions import was_predicted
+from pytest_pveha.planning.decision import Decision, Knowledge
 from pytest_pveha.planning.preflights import Preflights
 from pytest_pveha.planning.preview import Estimate, foresee, seconds_of, subject_of
 from pytest_pveha.record.kinds import PlanLine
@@ -26,6 +25,7 @@ from pytest_pveha.run.ending import Ending, class_name, finish
 from pytest_pveha.run.first_loss import is_first_loss, refused
 from pytest_pveha.run.plan import candidates, found_scene
 from pytest_pveha.run.run import Run
+from pytest_pveha.selection.hazards import Result
 from pytest_pveha.selection.suite_test import SuiteTest, suite_test
 from pytest_pveha.terms.finding import Finding, carrying, in_words
 
@@ -48,10 +48,10 @@ class Outcomes:
         self._interruptions = interruptions
         self.begun: set[str] = set()
         """The ids of the suite tests that ran, to their end or not."""
-        self._judged: list[tuple[SuiteTest, str]] = []
+        self._judged: list[Result] = []
         """The tests of this run that were judged, with their verdicts."""
-        self._predicted: set[str] = set()
-        """The ids of those that failed as the site's configuration predicts."""
+        self._cancelled: set[str] = set()
+        """The ids of the later tests that their results stop."""
         self._asked = False
         """Whether a person was asked after the first loss of a node."""
         self._decisions: Mapping[str, Decision] | None = None
@@ -76,6 +76,8 @@ class Outcomes:
             if (run := self._run) is not None and run.unrecorded:
                 item.session.shouldstop = "nothing more can be written down"
         if run is not None and nextitem is not None and not run.unrecorded:
+            if (test := suite_test(item)) is not None:
+                self._tell_cancelled(run, test)
             self._ask_after_first_loss(run, item, nextitem)
         return result
 
@@ -92,9 +94,9 @@ class Outcomes:
         rest = item.session.items[item.session.items.index(nextitem) :]
         left = sum(test is not None and test.declared is not None for test in map(suite_test, rest))
         verdicts = [
-            f"{verdict}: {test.title}"
-            for test, verdict in self._judged
-            if test is this or (test.event is not None and test.event == this.event)
+            f"{one.verdict}: {one.test.title}"
+            for one in self._judged
+            if one.test is this or (one.test.event is not None and one.test.event == this.event)
         ]
         if (why := refused(run, self._prompt, verdicts, left)) is not None:
             item.session.shouldfail = why
@@ -156,6 +158,7 @@ class Outcomes:
 
     def _refuse(self, run: Run, test: SuiteTest, takes: float) -> None:
         """Raise as ``Run.refuse_destructive`` does, or PreflightRefused if the test can't run on any of its nodes."""
+        run.guard.endangered = ()
         try:
             run.refuse_destructive(takes)
         except PreflightRefused:
@@ -163,26 +166,45 @@ class Outcomes:
                 self._foresee(run, test)
             raise
         self._foresee(run, test)
-        inventory, scene = run.declared, found_scene(run.declared, run.found)
+        known = self._knowledge(run)
+        targets = candidates(run.declared, known.scene, subject_of(test))
+        if why := known.decide(test, targets, self._judged).refused:
+            raise carrying(PreflightRefused(in_words(why, len(why))), *why)
+        run.guard.endangered = known.stops(test, self._judged)
+
+    def _knowledge(self, run: Run) -> Knowledge:
         ask = DryRun(run.observer, run.guard.terms).objections
-        known = Knowledge(
-            inventory,
+        return Knowledge(
+            run.declared,
             run.asked.history,
-            scene,
+            found_scene(run.declared, run.found),
             run.guard.gate,
             ask,
             preflights=Preflights(Observer(run.site, lambda kind, data: None), ask).refusals,
             running=True,
             keep_going=self._keeps_going(run),
         )
-        earlier = [(one, PREDICTED if one.id in self._predicted else verdict) for one, verdict in self._judged]
-        if why := known.decide(test, candidates(inventory, scene, subject_of(test)), earlier).refused:
-            raise carrying(PreflightRefused(in_words(why, len(why))), *why)
 
-    def _note_prediction(self, run: Run, test: SuiteTest, verdict: Mapping[str, Any]) -> None:
-        found = map(Finding.from_json, verdict["findings"])
-        if verdict["verdict"] == "rejected" and was_predicted(test, found, run.declared, run.observer):
-            self._predicted.add(test.id)
+    def _tell_cancelled(self, run: Run, test: SuiteTest) -> None:
+        """Say which later tests the result of this one stops, and why."""
+        if not self._judged or self._judged[-1].test is not test or self._judged[-1].verdict == "accepted":
+            return
+        known, items = self._knowledge(run), test.item.session.items
+        stopped: dict[str, list[Finding]] = {}
+        for later in suite_tests(items[items.index(test.item) + 1 :]):
+            reasons = [why for why in known.stops(later, self._judged) if why.fields.get("test") == test.id]
+            if reasons and self._runs(later) and later.id not in self._cancelled:
+                stopped[later.id] = reasons
+        whole = {name: why for name, reasons in stopped.items() for why in reasons if not why.subject}
+        self._cancelled.update(whole)
+        if whole:
+            count, why = len(whole), next(iter(whole.values()))
+            self._progress.line(
+                f"  {count} later test{'s are' if count > 1 else ' is'} cancelled: {why.text}", red=True
+            )
+        guests = {why.subject: why for name, reasons in stopped.items() if name not in whole for why in reasons}
+        for guest, why in guests.items():
+            self._progress.line(f"  later tests that lose the node of {guest} are cancelled: {why.text}", red=True)
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_pyfunc_call(self, pyfuncitem: pytest.Function) -> None:
@@ -211,10 +233,10 @@ class Outcomes:
             pytest.fail(f"not proven: {run.unrecorded}", pytrace=False)
         verdict = run.verdict_of(test.id)
         self._end_campaign(run, test, verdict)
-        self._judged.append((test, verdict["verdict"] if verdict is not None else "inconclusive"))
         if verdict is None:
+            self._judged.append(Result(test, "inconclusive"))
             pytest.fail("inconclusive: the journal says nothing of this test", pytrace=False)
-        self._note_prediction(run, test, verdict)
+        self._judged.append(Result(test, verdict["verdict"], [*map(Finding.from_json, verdict["findings"])]))
         item.user_properties += properties(verdict, simulated=run.declared.simulated)
         if _is_bug(error):
             raise error

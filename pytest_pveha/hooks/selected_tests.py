@@ -20,7 +20,7 @@ from pytest_pveha.inventory.people import OPTIONAL_KINDS
 from pytest_pveha.planning.preview import only_plans, seconds_of, to_prove, unconsented
 from pytest_pveha.run.folder import reports
 from pytest_pveha.run.run_plan import Plan
-from pytest_pveha.selection import covering, preset
+from pytest_pveha.selection import covering, preset, rest
 from pytest_pveha.selection.order import in_order, nights
 from pytest_pveha.selection.random_tests import Draw, step_of
 from pytest_pveha.selection.rotation import guests_in_turn, restores_in_turn
@@ -99,9 +99,8 @@ class SelectedTests:
         every = self._every_target or (self.scope == "covering" and covering.EVENT in metafunc.fixturenames)
         names = targets(self._inventory, "all" if every else self.scope, roles) if self._inventory else {}
         if self._inventory is not None and not every and self.scope != "all" and uses_our(metafunc, "guest"):
-            typed = " ".join(
-                [self._config.option.keyword, *(str(word).partition("::")[2] for word in self._config.args)]
-            )
+            named = [*self._config.args, *(name for name in self._rest or () if metafunc.definition.name in name)]
+            typed = " ".join([self._config.option.keyword, *(str(word).partition("::")[2] for word in named)])
             history = History() if self._only_lists else self._history
             model, test = self._inventory.model, metafunc.definition.nodeid
             restores = restores_in_turn(model, test, history, typed) if uses_our(metafunc, "protected") else None
@@ -130,12 +129,14 @@ class SelectedTests:
         self, config: pytest.Config, items: list[pytest.Item]
     ) -> Generator[None, object, object]:
         """Interpret the suite tests before ``-m`` selects among them; afterwards draw the campaign from the rest."""
+        _ = self._rest  # a wrong folder is an error of the command line
         self._interpret(config, items)
         result = yield
         self._keep_preset(items)
         self._leave_out_not_granted(items)
         self._leave_out_unprovable(items)
         self._leave_out_surplus(items)
+        self._keep_rest(items)
         if self.campaign is not None and self._inventory is not None:
             self._draw(items, self.campaign, self._inventory)
         elif self._inventory is not None:
@@ -202,6 +203,20 @@ class SelectedTests:
         self._covered = [test.row(why.COVERED()) for test in tests]
         removed = {test.item for test in tests}
         items[:] = [item for item in items if item not in removed]
+
+    @cached_property
+    def _rest(self) -> set[str] | None:
+        """The ids of the tests that the continued run has left; None if this run continues none."""
+        run = self._config.getoption(rest.OPTION)
+        if run is None or self._inventory is None:
+            return None
+        return rest.left_by(self._config.invocation_params.dir / run, self._inventory.name)
+
+    def _keep_rest(self, items: list[pytest.Item]) -> None:
+        """Deselect the tests that the continued run hasn't left."""
+        if self._rest is not None:
+            self._config.hook.pytest_deselected(items=[item for item in items if item.nodeid not in self._rest])
+            items[:] = [item for item in items if item.nodeid in self._rest]
 
     def _put_in_order(self, items: list[pytest.Item]) -> None:
         """Let the suite tests take each other's places, so that what risks the least comes first."""

@@ -214,7 +214,10 @@ class RunSession:
             sealed += list_site(run_folder.root, run.declared)
             summary = conclusion.summary(run, verdict, run_folder.comparison)
             self._notify(run.declared, verdict.verdict, session.exitstatus, summary, run.folder)
-            conclusion.conclude(self._progress, run, verdict, self._outcomes.estimate, sealed, run_folder.comparison)
+            typed = [str(word) for word in self._config.invocation_params.args]
+            conclusion.conclude(
+                self._progress, run, verdict, self._outcomes.estimate, sealed, run_folder.comparison, typed
+            )
         except Unrecorded as error:
             session.exitstatus = conclusion.conclude_incomplete(self._progress, run, self._verdict, str(error))
             word = "dirty" if session.exitstatus == conclusion.DIRTY else "not proven"

@@ -15,15 +15,10 @@ from pytest_pveha.planning.reaches import OsdsOn, Way, touched, ways
 from pytest_pveha.record.kinds import Foreseen
 from pytest_pveha.run.gate import Gate
 from pytest_pveha.run.plan import PlanScene
-from pytest_pveha.selection.order import restore_unproven, safer_failure
+from pytest_pveha.selection.hazards import Result, hazards
+from pytest_pveha.selection.order import restore_unproven
 from pytest_pveha.selection.suite_test import SuiteTest
 from pytest_pveha.terms.finding import Finding
-
-PREDICTED = "predicted"
-"""Stands for the verdict of a test that failed as its site's configuration predicts. It stops no riskier test."""
-
-Earlier = Sequence[tuple[SuiteTest, str]]
-"""The run's earlier tests with their verdicts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +44,7 @@ class Decision:
         """Its verdict if all that isn't known goes well."""
         if not self.runs:
             return self.skipped[0].verdict if self.skipped else "not proven"
-        return PREDICTED if self.predicted else "accepted"
+        return "rejected" if self.predicted else "accepted"
 
     def row(self, test: str) -> Foreseen:
         """Return it as the journal has it for the test with that id."""
@@ -78,19 +73,20 @@ class Knowledge:
     keep_going: bool = False
     """Whether riskier tests run after a failure."""
 
-    def decide(self, test: SuiteTest, targets: Sequence[str], earlier: Earlier) -> Decision:
+    def decide(self, test: SuiteTest, targets: Sequence[str], earlier: Sequence[Result]) -> Decision:
         """Decide about a destructive test.
 
         Args:
             targets: what it hits, or the nodes among which the run will choose.
         """
-        if refused := self.gate.shut or self._by_order(test, earlier):
+        stops = self.stops(test, earlier)
+        if refused := self.gate.shut or tuple(why for why in stops if not why.subject):
             return Decision(refused)
         skips = [self.skips(name_of(test), target) for target in targets]
         if skips and all(skips):
             return Decision(skipped=_each_once(filter(None, skips)))
         possible = ways(test, targets, self.scene, self.osds_on)
-        against = [list(self._against(way)) for way in possible]
+        against = [list(self._against(way, stops)) for way in possible]
         asks_faults = test.losses > 1 or not self.running
         own = [self.preflights(test, target) for target in targets if asks_faults and not _all_refused(against)]
         found = _each_once(chain(*against, *own))
@@ -102,23 +98,24 @@ class Knowledge:
     def foresee(self, tests: Iterable[tuple[SuiteTest, Sequence[str]]]) -> dict[str, Decision]:
         """Decide about these tests and their targets in their order, as if all that may run were accepted."""
         decisions: dict[str, Decision] = {}
-        earlier: list[tuple[SuiteTest, str]] = []
+        earlier: list[Result] = []
         for test, targets in tests:
             decision = decisions[test.id] = self.decide(test, targets, earlier)
-            earlier.append((test, decision.verdict))
+            earlier.append(Result(test, decision.verdict))
         return decisions
 
-    def _by_order(self, test: SuiteTest, earlier: Earlier) -> tuple[Finding, ...]:
+    def stops(self, test: SuiteTest, earlier: Sequence[Result]) -> tuple[Finding, ...]:
+        """Return why the run's earlier results stop the test. A reason about a guest stops it only on that guest."""
         backup = self.inventory.model.backup
-        why = None if self.keep_going else safer_failure(test, earlier)
-        if why is None and backup is not None and backup.restore is not None and backup.restore.required:
-            why = restore_unproven(test, earlier, self.history)
-        return () if why is None else (why,)
+        found = [] if self.keep_going else hazards(test, earlier)
+        if backup is not None and backup.restore is not None and backup.restore.required:
+            found += filter(None, [restore_unproven(test, [(one.test, one.verdict) for one in earlier], self.history)])
+        return tuple(found)
 
-    def _against(self, way: Way) -> Iterator[Finding]:
+    def _against(self, way: Way, stops: Sequence[Finding]) -> Iterator[Finding]:
         for reach in way:
             names = touched(reach, self.scene)
-            yield from (finding for finding in self.gate.narrow if finding.subject in names)
+            yield from (finding for finding in (*self.gate.narrow, *stops) if finding.subject in names)
             if len(way) > 1 or not self.running:
                 yield from self.objections(reach)
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from pytest_pveha.errors import SiteError
@@ -40,8 +40,6 @@ class Prediction:
     test: str
     """The name of the test's function."""
     read: Callable[[InventoryFile, Observer], Sequence[Finding]]
-    explains: frozenset[str]
-    """The codes that the test then finds. Any other failure is news."""
 
     def findings(self, inventory: InventoryFile, observer: Observer) -> tuple[Finding, ...]:
         """Return what is wrong with the setting; nothing if it is right, or can't be read."""
@@ -52,10 +50,8 @@ class Prediction:
 
 
 PREDICTIONS = (
-    Prediction("test_guests_move_before_a_reboot", _no_migration, frozenset({"not_moved", "downtime"})),
-    Prediction(
-        "test_failover_to_a_replica", _rare_replication, frozenset({"worst_lost_span", "lost_span", "data_loss"})
-    ),
+    Prediction("test_guests_move_before_a_reboot", _no_migration),
+    Prediction("test_failover_to_a_replica", _rare_replication),
 )
 
 
@@ -67,11 +63,3 @@ def name_of(test: SuiteTest) -> str:
 def prediction_for(test: SuiteTest) -> Prediction | None:
     """Return the setting that can decide this test, if there is one."""
     return next((prediction for prediction in PREDICTIONS if prediction.test == name_of(test)), None)
-
-
-def was_predicted(test: SuiteTest, found: Iterable[Finding], inventory: InventoryFile, observer: Observer) -> bool:
-    """Return whether the site's configuration explains all that counts against this test."""
-    prediction, codes = prediction_for(test), {finding.code for finding in found if finding.counts}
-    if prediction is None or not codes or not codes <= prediction.explains:
-        return False
-    return bool(prediction.findings(inventory, observer))

@@ -31,6 +31,7 @@ from pytest_pveha.record.kinds import Note
 from pytest_pveha.run.gate import Gate, site_terms
 from pytest_pveha.run.permission import Permission
 from pytest_pveha.terms import ha_timers
+from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.tasks import task_type
 
 PASSES = 60.0
@@ -72,6 +73,8 @@ class Guard:
         """Seconds that the present test or event takes."""
         self.gate = Gate()
         """What the readiness checks found when they were last asked."""
+        self.endangered: tuple[Finding, ...] = ()
+        """What earlier tests found about single guests, which the present test therefore must not take down."""
 
     def allow(self, fault: Fault, target: str) -> None:
         """Raise UnsafeTarget unless the test names that fault, and the consent grants it on that target."""
@@ -159,4 +162,5 @@ class Guard:
     def terms(self) -> Terms:
         """Facts for the interlock that the inventory and the gate provide."""
         terms = site_terms(self._inventory, self.gate)
+        terms = replace(terms, unfit=(*terms.unfit, *self.endangered))
         return replace(terms, permitted=self._inventory.permitted, never_touch=self._inventory.never_touch)

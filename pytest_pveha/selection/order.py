@@ -137,12 +137,6 @@ def nights(
     return [in_order(night, accepted) for night in plans]
 
 
-SAFER_TEST_FAILED = define(
-    "safer-test-failed",
-    "{test} was {verdict}, and {risk} is riskier than {lesser}",
-    "Correct what that test found, or accept the risk with a waiver for it",
-    "unsafe",
-)
 RESTORE_FAILED = define(
     "required-restore-failed",
     "the site requires a proven restore before a node is lost (backup.restore.required), and {test} was {verdict}",
@@ -155,27 +149,6 @@ RESTORE_UNTRIED = define(
     "Run the restore tests first, with `-k restored`",
     "unsafe",
 )
-
-
-def safer_failure(test: SuiteTest, verdicts: Sequence[tuple[SuiteTest, str]]) -> Finding | None:
-    """Return why the test is too risky now: a test that takes less away was not accepted. None if it may run.
-
-    This applies from the loss of a node upwards. A test that is not proven doesn't count: it didn't run. Nor does a
-    restore whose copy is gone: failovers don't depend on backups.
-
-    Args:
-        verdicts: the run's earlier tests with their verdicts.
-    """
-    mine = risk(test)
-    if mine < Risk.NODE:
-        return None
-    for earlier, verdict in verdicts:
-        if verdict not in ("rejected", "invalid", "inconclusive", "dirty"):
-            continue
-        lesser = risk(earlier)
-        if Risk.NOTHING < lesser < mine and (lesser is not Risk.RESTORE or verdict == "dirty"):
-            return SAFER_TEST_FAILED(test=earlier.id, verdict=verdict, risk=str(mine), lesser=str(lesser))
-    return None
 
 
 def restore_unproven(test: SuiteTest, verdicts: Sequence[tuple[SuiteTest, str]], history: History) -> Finding | None:

@@ -12,7 +12,7 @@ from pytest_pveha.judge.coverage import Cell, Proof
 from pytest_pveha.planning.preview import seconds_of
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.selection.covering import repeated, surplus
-from pytest_pveha.selection.order import Risk, in_order, nights, restore_unproven, risk, safer_failure
+from pytest_pveha.selection.order import Risk, in_order, nights, restore_unproven, risk
 from pytest_pveha.selection.suite_test import SuiteTest
 
 
@@ -77,24 +77,6 @@ def test_what_did_not_apply_does_not_fill_the_next_night() -> None:
     tests = [breaking(name, "power-cut", expected=1200) for name in ("skipped", "left")]
     first, *_ = nights(tests, {}, lambda one: seconds_of(one, {"skipped": 0.0}), 1800)
     assert [one.id for one in first] == ["skipped", "left"]
-
-
-@pytest.mark.parametrize(
-    ("verdict", "stops"), [("rejected", True), ("inconclusive", True), ("accepted", False), ("not proven", False)]
-)
-def test_no_node_is_lost_after_a_safer_failure(verdict: str, stops: bool) -> None:
-    """A reboot that went wrong keeps a run from cutting power, and never from a safer test."""
-    reboot, node = LADDER[3], LADDER[4]
-    why = safer_failure(node, [(reboot, verdict)])
-    assert (why is not None) is stops
-    assert safer_failure(reboot, [(LADDER[0], verdict)]) is None
-    assert safer_failure(node, [(LADDER[7], "rejected")]) is None
-
-
-@pytest.mark.parametrize("verdict", ["rejected", "invalid", "inconclusive", "dirty"])
-def test_a_failed_restore_stops_no_node_loss(verdict: str) -> None:
-    """Unless its copy is still there."""
-    assert (safer_failure(LADDER[4], [(LADDER[0], verdict)]) is not None) is (verdict == "dirty")
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,98 @@
+"""Which results of a run make its later faults unsafe. No other result stops a test."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+
+from pytest_pveha.selection.order import Risk, risk
+from pytest_pveha.selection.suite_test import SuiteTest
+from pytest_pveha.terms.finding import CODES, Finding, define
+from pytest_pveha.terms.guest_id import GuestId
+
+HARMLESS: Final = frozenset({
+    # it worked, but took longer than the site's objective
+    "recovery_time", "recovery_in_turn", "downtime", "service_downtime", "time_after_return", "time_away", "time_home",
+    "time_to_leave", "time_to_quorum", "late_recoveries", "late_returns", "write_stall", "storage_stall", "unserved",
+    "rebuild_time", "fence_path_time", "silent_health",
+    # it works, but more slowly
+    "answer_slowdown", "write_slowdown", "rebuild_slowdown", "load_slowdown", "load_latency", "load_throughput",
+    "guest-stays-slower", "bystander-responds-slower", "bystander-writes-slower", "nic_load",
+    # the guests run, but not where or how the site wants them moved
+    "not_moved", "moves", "misplaced", "parted", "no-failback", "guests-not-home", "guests-not-returned",
+    "rules-not-obeyed",
+    # a replica is as old as its schedule makes it, and the plan announces that loss
+    "lost_span", "worst_lost_span", "data_loss",
+    # no failover depends on it
+    "unconfirmed_steps", "versions-differ-afterwards", "guest-clock-wrong",
+})  # fmt: skip
+"""Failures after which the site survives the next fault as well as before."""
+
+OF_ONE_GUEST: Final = frozenset({
+    "guest-not-responding", "guest-not-restarted", "guest-restarted-again", "guest-down-again", "vm-keeps-rebooting",
+    "lost_writes", "forgotten_writes", "older_than_told", "guest-has-other-name", "guest-has-other-certificate",
+})  # fmt: skip
+"""Failures which show that one guest doesn't survive a restart, and say nothing against the cluster."""
+
+WRONG_MACHINE: Final = "wrong-machine"
+"""It only makes its test invalid, but the next power cut would hit the wrong machine too."""
+
+UNSAFE_AFTER = define(
+    "safer-test-failed",
+    "{test} was {verdict}, which makes {risk} unsafe",
+    "Correct what that test found, or accept the risk with a waiver for it",
+    "unsafe",
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    """An earlier test of the run."""
+
+    test: SuiteTest
+    verdict: str
+    findings: Sequence[Finding] = ()
+
+
+def hazards(test: SuiteTest, earlier: Sequence[Result]) -> list[Finding]:
+    """Return why earlier results make this test unsafe: the first reason for the site, and for each guest.
+
+    A reason whose subject is a guest stops only the faults that take this guest down.
+    """
+    found: dict[str, Finding] = {}
+    for result in earlier:
+        for guest, harm in _against(test, result):
+            lost = "the loss of this guest's node" if guest else str(risk(test))
+            why = UNSAFE_AFTER(guest, test=result.test.id, verdict=result.verdict, risk=lost)
+            found.setdefault(guest, replace(why, details=harm.headline))
+    return list(found.values())
+
+
+def _against(test: SuiteTest, result: Result) -> Iterator[tuple[str, Finding]]:
+    """Yield the findings that speak against the test, each with the only guest that it concerns, if any."""
+    advice = {code.name for code in CODES if code.level == "warning"}  # a site may have raised these
+    for finding in result.findings:
+        if finding.verdict == "dirty" and test.declared is not None:
+            yield "", finding
+        failed = (finding.counts and finding.verdict == "rejected") or finding.code == WRONG_MACHINE
+        if not failed or finding.code in advice or not _relies_on(test, result.test):
+            continue
+        endless = finding.fields.get("censored") is True
+        if finding.code in HARMLESS and not endless:
+            continue
+        guest = str(finding.fields.get("guest") or finding.subject)
+        is_guest = GuestId.of(guest).is_vm or GuestId.of(guest).is_container
+        yield guest if is_guest and finding.code in OF_ONE_GUEST | HARMLESS else "", finding
+
+
+def _relies_on(test: SuiteTest, earlier: SuiteTest) -> bool:
+    """Return whether the test loses a node, and either risks more than the earlier one or repeats its fault.
+
+    No failover relies on a check or a restore. Tests that judge the same event break nothing again.
+    """
+    if test.declared is None or earlier.declared is None or (test.event is not None and test.event == earlier.event):
+        return False
+    if risk(test) < Risk.NODE or risk(earlier) <= Risk.RESTORE:
+        return False
+    return risk(test) > risk(earlier) or not set(test.declared.breaks).isdisjoint(earlier.declared.breaks)

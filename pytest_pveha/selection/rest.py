@@ -1,0 +1,59 @@
+"""What a run has left to prove, and the command that continues it."""
+
+from __future__ import annotations
+
+import json
+import os
+import shlex
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+import pytest
+
+from pytest_pveha.terms.verdicts import UNCOUNTED
+
+OPTION: Final = "--pveha-continue"
+TYPED: Final = "PVEHA_TYPED"
+"""The variable in which ``pveha run`` tells pytest its own command line."""
+
+
+def left(verdict: Mapping[str, Any]) -> dict[str, str]:
+    """Return the tests of a verdict.json that count and weren't accepted, each with its verdict.
+
+    A rejected one is among them, because the tests that it has cancelled are only safe once it passes.
+    """
+    return {test["id"]: test["verdict"] for test in verdict["tests"] if test["verdict"] not in ("accepted", *UNCOUNTED)}
+
+
+def left_by(run: Path, site: str) -> set[str]:
+    """Return the ids of the tests that the run in that folder has left.
+
+    Raises:
+        pytest.UsageError: the folder has no verdict of that site.
+    """
+    try:
+        verdict = json.loads((run / "verdict.json").read_bytes())
+        tests, other = left(verdict), verdict["site"]
+    except (OSError, ValueError, LookupError, TypeError):
+        raise pytest.UsageError(
+            f"{OPTION} {run}: that folder has no readable verdict.json; name a run's folder, such as reports/latest"
+        ) from None
+    if other != site:
+        raise pytest.UsageError(f"{OPTION} {run}: that run tested the site {other}, not {site}")
+    return set(tests)
+
+
+def command(arguments: Sequence[str], run: Path) -> str:
+    """Return the command that was typed, for what the run in that folder has left.
+
+    Args:
+        arguments: pytest's.
+    """
+    words = shlex.split(os.environ.get(TYPED, "")) or ["pytest", *arguments]
+    kept = [
+        word
+        for before, word in zip(["", *words], words, strict=False)
+        if OPTION not in (before, word.partition("=")[0])
+    ]
+    return shlex.join([*kept, f"{OPTION}={run}"])
