@@ -8,10 +8,12 @@ only (Storage=auto).
 
 from __future__ import annotations
 
+import json
 import math
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass
+from itertools import pairwise
 
 from pytest_pveha.clock import SECOND, Deadline, seconds_left
 from pytest_pveha.errors import ProtocolError
@@ -146,6 +148,19 @@ def end_of_boot(node: Node, boot_id: str, writers: Iterable[str], deadline: Dead
     """Return these programs' last lines of that boot, oldest first. ProtocolError if the journal lacks the boot."""
     chosen = (word for writer in writers for word in ("-t", writer))
     return _read(_ask(node, deadline, "-b", boot_id.replace("-", ""), "-n", "2000", *chosen))
+
+
+def gaps_between_boots(node: Node, deadline: Deadline) -> list[float]:
+    """Return the seconds from each boot's last line to the next boot's first, oldest first, by the node's clock.
+
+    ProtocolError if the node doesn't list its boots as systemd 252 and 257 do.
+    """
+    output = node.command(deadline, "journalctl", "--list-boots", "-o", "json", "--no-pager")
+    try:
+        boots = sorted(json.loads(output), key=lambda boot: boot["index"])
+        return [(later["first_entry"] - earlier["last_entry"]) / 1e6 for earlier, later in pairwise(boots)]
+    except (ValueError, TypeError, KeyError, OverflowError, RecursionError):
+        raise ProtocolError(f"node {node.name}: `journalctl --list-boots` printed {output[:60]!r}") from None
 
 
 def kinds_of_lines(output: str) -> list[str]:

@@ -19,7 +19,7 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.questions import Contact
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.record.journal import Journal, Line, of_kind, read
-from pytest_pveha.record.kinds import Note, RunOpen, SnapshotLine
+from pytest_pveha.record.kinds import FaultPlan, Note, RunOpen, SnapshotLine
 from pytest_pveha.record.open_runs import OpenFault, OpenRuns, open_faults
 from pytest_pveha.record.operator_questions import Desk
 
@@ -59,6 +59,8 @@ def heal(
             contact=Contact(Desk(dead_men.run), keep=dead_men.asked),
             requested=_requested(lines),
         )
+        for _, plan in of_kind(lines, FaultPlan):
+            observer.boot_seconds.update(plan.boots or {})
         whole = False
         try:
             with observer.undeterred():

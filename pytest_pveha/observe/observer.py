@@ -84,6 +84,8 @@ class Observer:
         """Who made the changes that other people made. The cluster soon forgets its tasks."""
         self.warned_of: set[Change] = set()
         """Changed settings that a test has warned of. No later test repeats that."""
+        self.boot_seconds: dict[str, float] = {}
+        """The nodes' boot times as far as they are known; see ``boots``."""
         self.questions = Questions(site.clock, self.write, tell, contact)
         self.incident = Incident(site.clock)
         self.guest_answers = GuestAnswers()

@@ -519,6 +519,8 @@ class FaultPlan(FaultLine):
     """Whether the nodes undo it themselves."""
     package: Omitted[str] = ""
     about: Omitted[AboutFault | None] = None
+    boots: Omitted[Mapping[str, float] | None] = None
+    """Seconds that the nodes it may take down need to boot, as far as that is known."""
 
 
 @model

@@ -25,6 +25,7 @@ from pytest_pveha.faults.repairs import note_repair
 from pytest_pveha.faults.safety.dead_man import GRACE, Armed, DeadMen, Fired
 from pytest_pveha.faults.safety.sentinel import Sentinel
 from pytest_pveha.observe.answer import cant_tell
+from pytest_pveha.observe.boots import learn_boot_times
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.reachable import answering
@@ -123,6 +124,8 @@ class Session:
         if (why := self._register.stop_asked()) is not None:
             raise StopAsked(f"stopped: {why}; nothing more is broken")
         plan = {"fault": name, **planned(fault, observer.site), "trial": trial, "unattended": unattended}
+        if boots := learn_boot_times(observer, fault.reach.nodes):
+            plan["boots"] = boots
         fault.preflight(observer)
         guests = observer.site.cluster.guests()
         self._sentinel.learn(observer.look(), guests)

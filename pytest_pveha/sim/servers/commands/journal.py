@@ -27,6 +27,8 @@ def _journalctl(call: Invocation) -> Result:
     facts, args = call.facts, call.args
     if "--sync" in args:
         return Result()
+    if "--list-boots" in args:
+        return Result(out=json.dumps(_boots(facts), separators=(",", ":")) + "\n")
     units = {name.removesuffix(".service") for name in options(args, "-u", "--unit")}
     idents = set(options(args, "-t", "--identifier"))
     since, until = (_moment(option(args, *names), facts.now) for names in (("-S", "--since"), ("-U", "--until")))
@@ -64,6 +66,25 @@ def _journalctl(call: Invocation) -> Result:
     if "--show-cursor" in args:
         out.append(f"-- cursor: s={digest(facts.node.name)[:32]};m={lines[-1][0].t_ns:x}")
     return Result(out="".join(f"{text}\n" for text in out))
+
+
+def _boots(facts: Facts) -> list[dict[str, object]]:
+    """``--list-boots -o json`` (systemd 252 and 257). The node was rebooted once before the simulation began."""
+    spans: dict[str, tuple[float, float]] = {}
+    for line in facts.node.journal:
+        epoch = facts.epoch(line)
+        spans[line.boot_id] = (spans.get(line.boot_id, (epoch,))[0], epoch)
+    ended = min((first for first, _ in spans.values()), default=facts.now) - facts.node.spec.boot_seconds
+    spans = {digest(facts.node.name)[:32]: (ended - 86400, ended), **spans}
+    return [
+        {
+            "index": index,
+            "boot_id": boot.replace("-", ""),
+            "first_entry": round(first * 1e6),
+            "last_entry": round(last * 1e6),
+        }
+        for index, (boot, (first, last)) in enumerate(spans.items(), 1 - len(spans))
+    ]
 
 
 def _place(cursor: str | None) -> int:
