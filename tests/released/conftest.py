@@ -13,7 +13,7 @@ sys.path.extend(str(Path(__file__).parents[1] / each) for each in ("cli", "plugi
 from benches import new_bench
 from cli_kit import Shell, new_shell
 from plugin_kit import Bench
-from releases import RELEASES, unpacked
+from releases import RELEASES, SITES, unpacked
 
 collect_ignore_glob = ["*/suite/*"]
 """The user's suites: test_released_suite.py runs them, on a site."""
@@ -43,10 +43,10 @@ def bench() -> Iterator[Bench]:
 @pytest.fixture
 def sealed_run(release: Path, tmp_path: Path) -> Path:
     """A run that was sealed then, as an earlier run of its site."""
-    return unpacked(release / "run.tar.xz", tmp_path / "reports" / "sim-3node")
+    return unpacked(release / "run.tar.xz", tmp_path / "reports" / SITES[release.name][0])
 
 
 @pytest.fixture
 def killed_run(release: Path, tmp_path: Path) -> Path:
-    """A run that was killed then, right after a power cut."""
-    return unpacked(release / "killed-run.tar.xz", tmp_path / "killed" / "sim-3node")
+    """A run that was killed then, while it had taken a node down."""
+    return unpacked(release / "killed-run.tar.xz", tmp_path / "killed" / SITES[release.name][0])

@@ -5,7 +5,7 @@
 makes the folder ``tests/released/NAME`` from the checkout that this Python has installed: inventories and what they
 mean, a plan of each kind of fault, the suites and the tests that they collect, and every name that a user's files say
 (``interface.json``, ``imports.json``). Add by hand, as the folders beside it have them, ``run.tar.xz``, a sealed run
-folder, and ``killed-run.tar.xz``, that of a run that was killed right after a power cut. The tests here then hold every
+folder, and ``killed-run.tar.xz``, that of a run that was killed during a fault. The tests here then hold every
 later version to it. A release's folder is never changed.
 """
 
@@ -124,7 +124,8 @@ def plans() -> Iterator[dict[str, Any]]:
         plan = {"fault": f"{fault.kind}-{number}", "type": type(fault).__name__, "params": of}
         judged = about(fault)
         undo = {"by_hand": fault.undo}
-        yield plan | {"undo": undo, "trial": False, "unattended": False, "about": judged, "proves": judged["of"]}
+        proves = [] if fault.is_background else judged["of"]
+        yield plan | {"undo": undo, "trial": False, "unattended": False, "about": judged, "proves": proves}
 
 
 def _public(members: dict[str, str | None], said: set[str]) -> Iterator[tuple[str, str | None]]:

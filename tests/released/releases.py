@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 import shutil
 import tarfile
@@ -14,6 +15,13 @@ RELEASES = sorted(path.parent for path in Path(__file__).parent.glob("*/interfac
 
 COLLECTED_ON = ("sim-hyperconverged", "sim-stretched")
 """The inventories for which ``collected.json`` lists the tests of a release's suites."""
+
+SITES = {
+    "24db915": ("sim-3node", "pveha-sim"),
+    "072e436": ("sim-3node", "pveha-sim"),
+    "db7284c": ("two-nodes-no-bmc", "practice"),
+}
+"""The names of the site and of the cluster on which each release made its runs."""
 
 
 def of(release: Path, name: str) -> Any:
@@ -34,3 +42,18 @@ def unpacked(archive: Path, place: Path) -> Path:
     with tempfile.TemporaryDirectory() as everything:
         oldest = min(unpack(archive, Path(everything)).rglob("journal.jsonl")).parent
         return Path(shutil.move(oldest, place))
+
+
+def killed(release: Path, place: Path, state: Path) -> Path:
+    """Unpack the killed run with its inventory, register and stale locks, as if it had run here; return its entry."""
+    unpack(release / "killed-run.tar.xz", place)
+    shutil.move(place / "state", state)
+    (inventory,) = (path for path in place.glob("*.yml") if path.name in ("sim-3node.yml", "site.yml"))
+    (journal,), (entry,) = place.glob("reports/*/*/journal.jsonl"), state.glob("open/*/*.json")
+    run = journal.parent.resolve()
+    entry.write_text(json.dumps(json.loads(entry.read_bytes()) | {"run_dir": str(run)}) + "\n", encoding="utf-8")
+    entry = entry.rename(entry.with_stem(hashlib.sha256(bytes(run)).hexdigest()[:16]))
+    then, now = entry.parent.name, f"{run.parent.name}-{hashlib.sha256(bytes(inventory.resolve())).hexdigest()[:12]}"
+    for path in list(state.glob(f"*/{then}*")):
+        path.rename(path.with_name(path.name.replace(then, now)))
+    return state / "open" / now / entry.name

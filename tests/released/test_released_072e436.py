@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import argparse
-import hashlib
 import json
-import shutil
 from datetime import datetime
 from pathlib import Path
 from types import SimpleNamespace
@@ -14,7 +12,7 @@ import jsonschema
 import pytest
 from cli_kit import Shell
 from plugin_kit import Bench
-from releases import unpack
+from releases import killed, unpack
 
 from pytest_pveha.cli.init_update import CHANGED, UNCHANGED, update
 from pytest_pveha.comparison.baseline import choose
@@ -115,22 +113,9 @@ def test_the_next_run_continues_them(bench: Bench) -> None:
 # --- a killed run ---------------------------------------------------------------------------------------------------
 
 
-def killed(place: Path, state: Path) -> Path:
-    """Unpack the killed run with its register and stale locks, as if it had run here; return its entry."""
-    unpack(RELEASE / "killed-run.tar.xz", place)
-    shutil.move(place / "state", state)
-    run = folder(place, "83b10081").resolve()
-    then, now = "dc22c5ae5107", hashlib.sha256(bytes((place / "sim-3node.yml").resolve())).hexdigest()[:12]
-    for path in list(state.glob(f"*/sim-3node-{then}*")):
-        path.rename(path.with_name(path.name.replace(then, now)))
-    (entry,) = (state / "open" / f"sim-3node-{now}").iterdir()
-    entry.write_text(json.dumps(json.loads(entry.read_bytes()) | {"run_dir": str(run)}) + "\n", encoding="utf-8")
-    return entry.rename(entry.with_stem(hashlib.sha256(bytes(run)).hexdigest()[:16]))
-
-
 def test_a_killed_run_is_judged_and_taken_off_the_register(shell: Shell) -> None:
     """Its simulated site is gone, and the fault with it. test_released_runs.py heals it on a site that is there."""
-    entry = killed(shell.place, Path(shell.environment["PVEHA_STATE"]))
+    entry = killed(RELEASE, shell.place, Path(shell.environment["PVEHA_STATE"]))
     done = shell.pveha("judge", "--print", folder(shell.place, "83b10081"))
     assert (done.code, json.loads(done.out)["verdict"]) == (0, "dirty")
     assert shell.pveha("heal", "sim-3node.yml").lines[-1] == "healed: 1 run"
@@ -139,7 +124,7 @@ def test_a_killed_run_is_judged_and_taken_off_the_register(shell: Shell) -> None
 
 @pytest.mark.slow
 def test_a_killed_run_keeps_new_faults_away_until_it_is_healed(bench: Bench) -> None:
-    killed(bench.project, Path(bench.env["PVEHA_STATE"]))
+    killed(RELEASE, bench.project, Path(bench.env["PVEHA_STATE"]))
     unpack(RELEASE / "suites.tar.xz", bench.project)
     words = ("--inventory=sim-3node.yml", "suites/guests/test_each_guest.py::test_killed[vm:101]")
     refused = bench.pytest(*words)

@@ -11,6 +11,7 @@ from pathlib import Path
 import jsonschema
 import pytest
 from cli_kit import Shell
+from releases import RELEASES, SITES, unpack
 from timestamp_authority import Authority, serving
 
 from pytest_pveha import history as earlier
@@ -33,11 +34,12 @@ PROVEN = {
         ("partition", "pve1"), ("partition", "pve2"), ("power-cut", "pve1"), ("power-cut", "pve3"),
     },
     "072e436": {("clean-reboot", "pve1"), ("power-cut", "pve1")},
+    "db7284c": {("clean-reboot", "pve2"), ("isolation", "pve2"), ("partition", "pve1")},
 }  # fmt: skip
 """What the oldest sealed run of each release proves."""
-ACCEPTED = {"24db915": 8, "072e436": 4}
+ACCEPTED = {"24db915": 8, "072e436": 4, "db7284c": 6}
 """How many tests it accepted."""
-EVENTS = {"24db915": 0, "072e436": 2}
+EVENTS = {"24db915": 0, "072e436": 2, "db7284c": 2}
 """How many events they shared."""
 
 
@@ -144,14 +146,17 @@ def test_a_sealed_run_counts_for_later_ones(
         if rules_of(sealed_run / "journal.jsonl") == RULES:
             pytest.skip("this release judged by today's rules")
         monkeypatch.setattr(folder, "judge", lambda lines: judge([line for line in lines if line.kind != "audit"]))
-    found = earlier.history(sealed_run.parents[1], "sim-3node", "pveha-sim", simulated=True)
+    found = earlier.history(sealed_run.parents[1], *SITES[release.name], simulated=True)
     assert found.uncounted == ()
     assert {(proof.cell.fault, proof.cell.subject) for proof in found.proofs} == PROVEN[release.name]
     assert [run.verdict for run in found.runs] == ["accepted (partial, simulated)"]
     assert len(found.seconds) == ACCEPTED[release.name] + EVENTS[release.name]
 
 
-def test_a_killed_run_is_healed(shell: Shell, release: Path, killed_run: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("release", [each for each in RELEASES if each.name != "db7284c"], ids=lambda path: path.name)
+def test_a_killed_power_cut_is_healed(
+    shell: Shell, release: Path, killed_run: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The node has power again, by that version's inventory, journal and register; then nothing is left to heal."""
     for name in ("PVEHA_RUNTIME", "PVEHA_STATE"):
         monkeypatch.setenv(name, shell.environment[name])
@@ -183,9 +188,11 @@ def test_a_killed_run_is_healed(shell: Shell, release: Path, killed_run: Path, m
     assert read(killed_run / "journal.jsonl")[-1].data["by"] == "pveha heal"
 
 
-def test_a_sealed_run_is_shown_and_comes_due(shell: Shell, sealed_run: Path) -> None:
+def test_a_sealed_run_is_shown_and_comes_due(shell: Shell, release: Path, sealed_run: Path) -> None:
     """On the page of all sites, with what it proved and measured."""
     inventory = Path(__file__).parents[2] / "inventories" / "sim-3node.yml"
+    if SITES[release.name][0] != inventory.stem:
+        inventory = unpack(release / "run.tar.xz", shell.place / "theirs") / "site.yml"
     done = shell.pveha("status", inventory, "--reports", sealed_run.parents[1], "--html")
     assert done.code == 0, done.err
     assert "Recovery after losing a node: " in done.lines[1]
