@@ -48,6 +48,8 @@ def test_every_fault_is_judged(release: Path) -> None:
     run = [entry for entry in accepted_run() if entry.data.get("measure") != of_power]
     for plan in of(release, "plans.json"):
         proves = plan.pop("proves")
+        if not proves:  # a load runs beside a fault, and is no test by itself
+            continue
         if "about" in plan:
             plan["about"]["down"].append("pve1")  # in the builder's run it does, whatever the fault
         entries = changed(run, "test.open", roles={})
