@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.incident import begin_of, effect_of
 from pytest_pveha.judge.measured import seconds_up
-from pytest_pveha.judge.records import SECOND, TestFacts
+from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.record.kinds import Samples
-
-BLIND: Final = 25 * SECOND
-"""What a living node did in a longer time (ns) without an answer was not seen."""
+from pytest_pveha.terms.watching import BLIND
 
 
 def inside(test: TestFacts, node: str) -> list[Samples]:

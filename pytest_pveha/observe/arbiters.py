@@ -34,15 +34,16 @@ class MonWitness:
         self._clock = observer.site.clock
         self._streaks = Streaks(observer.write, EVERY)
         observer.afresh(seen_name("mon"))
-        self._turns = Turns(observer, nodes, self._streaks, "mon:")
+        self._turns = Turns(observer, nodes, self._ask, self._streaks, "mon:")
 
     def __call__(self, view: View) -> None:
         """Ask the mons whose turn it is."""
         del view
-        self._turns.take(self._ask)
+        self._turns.take()
 
     def stop(self) -> None:
         """Write when each mon answered."""
+        self._turns.stop()
         self._streaks.stop()
 
     def _ask(self, node: Node) -> None:

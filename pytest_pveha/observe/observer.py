@@ -293,9 +293,12 @@ class Observer:
     def note(self, what: str, value: str, asked: Instant, answered: Instant, source: str) -> bool:
         """Remember a value. If it has changed, write that into the journal and return True.
 
-        The change came after the old value was last seen, and before the new one was first seen.
+        The change came after the old value was last seen, and before the new one was first seen. A reading that was
+        asked for before the last one is ignored: a witness asks beside the test.
         """
         old = self._last.get(what)
+        if old is not None and asked.mono < old[1]:
+            return False
         self._last[what] = (value, asked.mono)
         if old is not None and old[0] == value:
             return False

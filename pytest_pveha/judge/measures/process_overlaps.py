@@ -17,8 +17,9 @@ from pytest_pveha.judge.intervals import Span, Spell, spells_of
 from pytest_pveha.judge.measured import Measured, counted, seconds_up
 from pytest_pveha.judge.records import TestFacts, strings
 from pytest_pveha.judge.registry import Definition, HasName, HasSid, Measure, names
-from pytest_pveha.judge.watched import BLIND, answered_since, inside
+from pytest_pveha.judge.watched import answered_since, inside
 from pytest_pveha.terms.placement import seen_name
+from pytest_pveha.terms.watching import BLIND
 
 
 def judge_overlaps(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable
 
 from pytest_pveha.clock import SECOND
@@ -10,6 +11,7 @@ from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.streaks import Streaks
+from pytest_pveha.terms.watching import OVERDUE
 
 EVERY = 2 * SECOND
 """Nanoseconds between two questions to one node."""
@@ -19,9 +21,19 @@ SILENT = 10 * SECOND
 
 
 class Turns:
-    """Which node is asked next. Its answers go to ``streaks``, under its name with ``prefix``."""
+    """Asks the nodes in turn until ``stop``. Each one's answers go to ``streaks``, under its name with ``prefix``.
 
-    def __init__(self, observer: Observer, nodes: Nodes, streaks: Streaks, prefix: str = "") -> None:
+    They are asked whenever the run looks at the site. While it is held up, as by an API that hangs or by dead nodes, a
+    task of its own steps in.
+
+    Args:
+        ask: raises SiteError if the node doesn't answer.
+    """
+
+    def __init__(
+        self, observer: Observer, nodes: Nodes, ask: Callable[[Node], None], streaks: Streaks, prefix: str = ""
+    ) -> None:
+        self._ask = ask
         self._clock = observer.site.clock
         self._nodes = nodes
         self._streaks = streaks
@@ -29,15 +41,40 @@ class Turns:
         self._due = dict.fromkeys(nodes.names, 0)
         for name in nodes.names:
             streaks.expect(f"{prefix}{name}")
+        self._asking = threading.Lock()
+        self._taken = self._clock.now().mono
+        self._over = False
+        self._task = self._clock.spawn(f"{prefix.rstrip(':') or 'node'}-turns", self._step_in)
 
-    def take(self, ask: Callable[[Node], None]) -> None:
-        """Ask each node whose turn it is. A SiteError means that it did not answer."""
+    def take(self) -> None:
+        """Ask each node whose turn it is, unless they are being asked."""
+        if self._asking.acquire(blocking=False):
+            try:
+                self._taken = self._clock.now().mono
+                self._round()
+            finally:
+                self._asking.release()
+
+    def stop(self) -> None:
+        """Ask no more."""
+        self._over = True
+        self._task.wake()
+        self._task.join()
+
+    def _step_in(self) -> None:
+        while not self._over:
+            if self._clock.now().mono >= self._taken + OVERDUE:
+                self.take()
+            if not self._over:
+                self._clock.sleep_until(max(self._taken + OVERDUE, self._clock.now().mono + EVERY))
+
+    def _round(self) -> None:
         for node in self._nodes:
             asked = self._clock.now().mono
             if asked < self._due[node.name]:
                 continue
             try:
-                ask(node)
+                self._ask(node)
             except SiteError:
                 ended = self._clock.now().mono
                 self._due[node.name] = ended + SILENT

@@ -40,7 +40,7 @@ class Witness:
         self._warnings: set[tuple[str, float]] = set()
         observer.afresh("process/", *map(seen_name, ("quorate", "members", "votes", "device")))
         self._streaks.expect("api")
-        self._turns = Turns(observer, nodes, self._streaks)
+        self._turns = Turns(observer, nodes, self._ask, self._streaks)
 
     def __call__(self, view: View) -> None:
         """Ask the nodes whose turn it is; ``view`` is what the API said."""
@@ -49,10 +49,11 @@ class Witness:
             self._streaks.add("api", "good", view.manager.asked.at.mono, now)
         else:
             self._streaks.add("api", "bad", now, now)
-        self._turns.take(self._ask)
+        self._turns.take()
 
     def stop(self) -> None:
         """Write when each node was seen."""
+        self._turns.stop()
         self._streaks.stop()
 
     def _ask(self, node: Node) -> None:
