@@ -76,36 +76,36 @@ def power_loss(
     if site.has_ceph:
         run.watch_ceph()
     if before.replicated:
-        run.expect(replication.synced(before.replicated, trigger=True), within="40 min", topic="replicas")
+        run.expect(replication.synced(before.replicated, trigger=True), topic="replicas")
     with faults.power_cut(victim):
-        run.expect(ha.membership_lost(victim), within="1 min")
+        run.expect(ha.membership_lost(victim))
         if outlook is not None:
             _expect_ceph(run, outlook)
-        run.expect(ha.fenced(victim), within="5 min")
-        run.expect(ha.started(lost, on=others), within="6 min")
-        run.expect(placement.by_the_rules(lost), within="1 min", topic="placement")
-        run.expect(placement.within_memory(others), within="1 min", topic="placement")
+        run.expect(ha.fenced(victim))
+        run.expect(ha.started(lost, on=others))
+        run.expect(placement.by_the_rules(lost), topic="placement")
+        run.expect(placement.within_memory(others), topic="placement")
         if before.replicated:
-            run.expect(replication.on_replicas(before.replicated, nodes), within="6 min", topic="replicas")
-            run.expect(replication.started_from(before.replicated), within="1 min", topic="replicas")
-        run.expect(ha.answering(guests), within="20 min")
+            run.expect(replication.on_replicas(before.replicated, nodes), topic="replicas")
+            run.expect(replication.started_from(before.replicated), topic="replicas")
+        run.expect(ha.answering(guests))
         if before.replicated:
-            run.expect(replication.turned_round(before.replicated), within="3 min", topic="replicas")
-    run.expect(ha.online(victim), within="15 min")
-    run.expect(ha.quorum_whole(), within="2 min")
-    run.expect(homes.reached(lost), within="10 min", topic="homes")
+            run.expect(replication.turned_round(before.replicated), topic="replicas")
+    run.expect(ha.online(victim))
+    run.expect(ha.quorum_whole())
+    run.expect(homes.reached(lost), topic="homes")
     if before.stored:
-        run.expect(ceph.all_up(before.stored), within="10 min", topic="ceph")
-        run.expect(ceph.clean(), within="60 min", topic="ceph")
+        run.expect(ceph.all_up(before.stored), topic="ceph")
+        run.expect(ceph.clean(), topic="ceph")
     run.hold(BRIEFLY if repeated else FOR_RELAPSES)
-    run.expect(homes.reached(lost), within="30 s", topic="homes")
+    run.expect(homes.reached(lost), topic="homes")
     if before.replicated:
-        run.expect(replication.synced(before.replicated, trigger=True), within="40 min", topic="replicas")
-    run.expect(ha.answering(guests), within="10 min")
+        run.expect(replication.synced(before.replicated, trigger=True), topic="replicas")
+    run.expect(ha.answering(guests))
     return before
 
 
 def _expect_ceph(run: Scenario, outlook: Outlook) -> None:
     """Expect that Ceph goes on without the node as its maps predict."""
-    run.expect(ceph.mons_in_quorum(outlook.mons), within="2 min", topic="ceph")
-    run.expect(ceph.as_predicted(outlook.told), within="3 min", topic="ceph")
+    run.expect(ceph.mons_in_quorum(outlook.mons), topic="ceph")
+    run.expect(ceph.as_predicted(outlook.told), topic="ceph")

@@ -12,12 +12,14 @@ from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ceph.status import serves
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node
+from pytest_pveha.observe import ceph, limits
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.ceph_map import ASK
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.watchers.polling import EVERY, Turns
 from pytest_pveha.observe.watchers.streaks import Streaks
+from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.placement import seen_name
 
 MON_TIMEOUT = 4.0
@@ -73,7 +75,9 @@ def agree(one: Nodes, other: Nodes, mons: Nodes) -> Condition:
             return no(saw)
         return yes(saw) if inside and inside <= quorate else no(saw)
 
-    return Condition("corosync and Ceph go on in one and the same room", ask)
+    return Condition(
+        "corosync and Ceph go on in one and the same room", ask, limit=limits.after_membership(3 * ha_timers.ROUND)
+    )
 
 
 @expectation(
@@ -103,7 +107,7 @@ def data_served(nodes: Nodes, mons: Nodes) -> Condition:
         saw = f"{len(pgs)} placement groups are active, on OSDs of {_list(hosts)}"
         return yes(saw) if rooms == {teller.room} else no(saw)
 
-    return Condition("Ceph serves all data from one room", ask)
+    return Condition("Ceph serves all data from one room", ask, limit=ceph.PEERS)
 
 
 @expectation(
@@ -130,7 +134,7 @@ def undisturbed(mons: Nodes) -> Condition:
             return no(f"{len(idle)} of {len(pgs)} placement groups are not active")
         return yes(f"{len(pgs)} placement groups are active, and the mons of {_list(inside)} in quorum")
 
-    return Condition("Ceph serves all data, and all its mons agree", ask)
+    return Condition("Ceph serves all data, and all its mons agree", ask, limit=limits.ASKING)
 
 
 def _those(nodes: Iterable[Node], ask: Callable[[Node], bool]) -> set[str]:

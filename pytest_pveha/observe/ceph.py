@@ -11,12 +11,24 @@ from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ceph.daemon import OsdDaemon
 from pytest_pveha.handles.ceph.maps import OsdMap
 from pytest_pveha.handles.ceph.status import CephStatus, serves
-from pytest_pveha.observe import ceph_map
+from pytest_pveha.observe import ceph_map, progress
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.ceph_map import ASK, told_by
 from pytest_pveha.observe.ceph_prediction import Prediction
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
+
+NOTICES = 3 * 20.0
+"""Seconds in which Ceph notices a lost daemon: three times the default of ``osd_heartbeat_grace``."""
+
+PEERS = 3 * NOTICES
+"""Seconds in which placement groups have peered after that, and the manager has reported it."""
+
+DOWN_OUT = 600.0
+"""The default of ``mon_osd_down_out_interval``. A recovery may stand still until then."""
+
+OSD_STARTS = 600.0
+"""Seconds in which an OSD is up after its start. It shows no progress while it replays its log."""
 
 REBUILDS = frozenset({"recovering", "recovery_wait", "backfilling", "backfill_wait", "forced_recovery"})
 """Parts of a state in which copies are rebuilt, or wait for that (Ceph's documentation, Placement Group States)."""
@@ -54,7 +66,7 @@ def all_down(osds: Iterable[OsdDaemon]) -> Condition:
         up = [osd.name for osd in wanted if known[osd.id].up]
         return no(f"Ceph calls {', '.join(up)} up") if up else yes("Ceph calls them down")
 
-    return Condition(f"Ceph calls {', '.join(osd.name for osd in wanted)} down", ask)
+    return Condition(f"Ceph calls {', '.join(osd.name for osd in wanted)} down", ask, limit=NOTICES)
 
 
 @expectation(
@@ -71,7 +83,7 @@ def marked_out(osd: OsdDaemon) -> Condition:
             return cant_tell(f"Ceph knows no {osd.name}")
         return no(f"{osd.name} is still in") if state.in_ else yes(f"{osd.name} is out")
 
-    return Condition(f"{osd.name} is marked out by itself", ask)
+    return Condition(f"{osd.name} is marked out by itself", ask, limit=DOWN_OUT + PEERS)
 
 
 @expectation(
@@ -90,7 +102,7 @@ def back(osd: OsdDaemon) -> Condition:
             return no(f"Ceph has not noticed yet that {osd.name} was away")
         return yes(f"{osd.name} is up again and in") if state.up and state.in_ else no(f"{osd.name} is not up and in")
 
-    return Condition(f"{osd.name} comes back by itself", ask)
+    return Condition(f"{osd.name} comes back by itself", ask, limit=OSD_STARTS)
 
 
 @expectation(
@@ -111,7 +123,7 @@ def all_up(osds: Iterable[OsdDaemon]) -> Condition:
             return no(f"{', '.join(missing)} {'is' if len(missing) == 1 else 'are'} not up and in")
         return yes(f"{', '.join(osd.name for osd in wanted)}: up and in")
 
-    return Condition(f"{', '.join(osd.name for osd in wanted)} up and in again", ask)
+    return Condition(f"{', '.join(osd.name for osd in wanted)} up and in again", ask, limit=OSD_STARTS)
 
 
 @expectation(
@@ -129,7 +141,7 @@ def degraded() -> Condition:
         short = any({"undersized", "degraded"} & set(state.split("+")) for state in status.pgs)
         return yes(status.in_words) if short and not status.inactive else no(status.in_words)
 
-    return Condition("placement groups are degraded and serve on", ask)
+    return Condition("placement groups are degraded and serve on", ask, limit=PEERS)
 
 
 @expectation(
@@ -147,7 +159,7 @@ def rebuilding() -> Condition:
         busy = any(REBUILDS & set(state.split("+")) for state in status.pgs)
         return yes(f"{status.in_words}, {status.degraded} copies lacking") if busy else no(status.in_words)
 
-    return Condition("the rebuild has begun by itself", ask)
+    return Condition("the rebuild has begun by itself", ask, limit=PEERS)
 
 
 def rebuilt(observer: Observer, found: CephStatus) -> Answer:
@@ -167,7 +179,9 @@ def clean() -> Condition:
     def ask(observer: Observer) -> Answer:
         return ceph_map.whole(observer, _status(observer))
 
-    return Condition("all placement groups are active+clean", ask)
+    return Condition(
+        "all placement groups are active+clean", ask, limit=DOWN_OUT + progress.STALLED, progress=progress.Recovery()
+    )
 
 
 @expectation(
@@ -191,7 +205,7 @@ def as_predicted(told: Prediction) -> Condition:
             return no(f"{len(short)} are undersized, {len(told.undersized)} were to be; {len(other)} differ")
         return yes(f"{len(short)} of {len(pgs)} placement groups are undersized, as foreseen, and all serve")
 
-    return Condition("each placement group is as it was foreseen", ask)
+    return Condition("each placement group is as it was foreseen", ask, limit=PEERS)
 
 
 @expectation(
@@ -211,4 +225,4 @@ def mons_in_quorum(names: Iterable[str]) -> Condition:
             return no(f"{saw}; but {', '.join(off)} has no power, so an election is still to come")
         return yes(saw) if wanted <= set(mons.quorum) and mons.leader else no(saw)
 
-    return Condition(f"mons {', '.join(sorted(wanted))} are in quorum", ask)
+    return Condition(f"mons {', '.join(sorted(wanted))} are in quorum", ask, limit=2 * NOTICES)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterable, Mapping
+from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import wraps
 from inspect import signature
@@ -11,9 +11,11 @@ from typing import Any, ParamSpec, TypeVar
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import CantTell, NoProxmox, NotMet, NotThere, SiteError
+from pytest_pveha.handles.guest import Guest
 from pytest_pveha.observe.answer import Answer, Verdict, cant_tell, not_there, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import no_pass
+from pytest_pveha.terms import durations
 from pytest_pveha.terms.expectations import NOT_MET, not_met, not_seen
 from pytest_pveha.terms.finding import Code, carrying, define
 
@@ -24,6 +26,9 @@ Progress = Callable[[Observer], Iterable[Hashable]]
 """Returns marks of how far some work has come, such as a task's id with the bytes that it has sent. A mark that a wait
 hasn't seen before is progress."""
 
+Limit = float | Callable[[Observer], float]
+"""Seconds, or a function that returns them for the site."""
+
 SELDOM = 5.0
 """Most seconds between two questions in a long wait: the sentinel sees the site at each question, and must not miss
 harm for longer."""
@@ -31,6 +36,8 @@ SHARE = 50
 """A long wait asks after every fiftieth of the time waited so far: precise enough, and easy on a busy cluster."""
 LOOKS = 4
 """How often a wait looks for progress within its time limit."""
+RARELY = 60.0
+"""Most seconds between two looks for progress."""
 
 _SO_FAR: dict[Verdict, str] = {"yes": "", "no": "waiting: ", "cant_tell": "can't tell yet: ", "not_there": ""}
 """What the terminal shows before the name of the condition, which says what is to become true."""
@@ -49,6 +56,12 @@ class Condition:
     fields: Mapping[str, Any] = field(default_factory=dict)
     progress: Progress | None = None
     """The work that makes it come true. A wait then gives up only when that work has stalled."""
+    limit: Limit | None = None
+    """How long a test waits for it, unless it says ``within``. None: for the RTO of ``guests``."""
+    guests: Collection[Guest] | None = None
+    """The guests whose recovery it is about."""
+    patient: bool = False
+    """Whether it waits for a node's boot or shutdown, which no healing can hasten."""
 
 
 def expectation(name: str, headline: str, remedy: str) -> Callable[[Callable[P, Condition]], Callable[P, Condition]]:
@@ -128,11 +141,19 @@ def each_of(members: Iterable[T], of: Callable[[T], Condition], name: str) -> Co
         return yes("; ".join(answer.saw for answer in met.values()) or "there is none")
 
     works = dict.fromkeys(condition.progress for condition in conditions if condition.progress)
+    limits = [condition.limit for condition in conditions if condition.limit is not None]
+
+    def longest(observer: Observer) -> float:
+        return max((one(observer) if callable(one) else one for one in limits), default=0.0)
+
     return Condition(
         name,
         ask_all,
         closely=any(condition.closely for condition in conditions),
         progress=(lambda observer: [mark for work in works for mark in work(observer)]) if works else None,
+        limit=longest if len(limits) == len(conditions) else None,
+        guests=[guest for condition in conditions for guest in condition.guests or ()] or None,
+        patient=any(condition.patient for condition in conditions),
     )
 
 
@@ -144,6 +165,7 @@ def wait_until(
     every: float = 1.0,
     share: float = SHARE,
     seldom: float = SELDOM,
+    give_up: Callable[[Condition], Answer | None] = lambda condition: None,
 ) -> Met:
     """Return when the condition was seen to hold.
 
@@ -152,6 +174,7 @@ def wait_until(
         every: seconds between two questions, on an even schedule.
         share: a long wait asks after this part of the time waited so far, unless the condition is watched closely.
         seldom: most seconds between two questions in a long wait.
+        give_up: may end the wait early during a fault, by returning why: with "no" if the condition has failed then.
 
     Raises:
         NotMet: the condition did not hold at the deadline, or its answer is final.
@@ -161,16 +184,23 @@ def wait_until(
     begin = observer.site.clock.now().mono
     seldom = every if condition.closely else seldom
     with no_pass(), observer.waiting():
-        return _wait_until(condition, within, observer, lambda waited: max(every, min(seldom, waited / share)), begin)
+        return _wait_until(
+            condition, within, observer, lambda waited: max(every, min(seldom, waited / share)), begin, give_up
+        )
 
 
 def _wait_until(
-    condition: Condition, within: float, observer: Observer, pause: Callable[[float], float], begin: int
+    condition: Condition,
+    within: float,
+    observer: Observer,
+    pause: Callable[[float], float],
+    begin: int,
+    give_up: Callable[[Condition], Answer | None],
 ) -> Met:
     clock = observer.site.clock
     end = begin + round(within * SECOND)
     low = due = begin
-    work = _Work(condition.progress, observer, every=within / LOOKS, begin=begin)
+    work = Work(condition.progress, observer, every=min(within / LOOKS, RARELY), begin=begin)
     while True:
         asked = clock.now().mono
         answer = ask(condition.ask, observer)
@@ -191,24 +221,38 @@ def _wait_until(
         if not condition.closely:
             observer.keep_looking()
         waited = (answered - begin) / SECOND
+        if why := give_up(condition):
+            verdict = answer.verdict if why.verdict == "no" else why.verdict
+            broken = round((answered - observer.incident.broken_at) / SECOND)
+            raise _ended(condition, broken, replace(answer, verdict=verdict, saw=f"{answer.saw}; {why.saw}"))
         due = max(due + round(pause(waited) * SECOND), answered)
         clock.sleep_until(min(due, max(end, answered)))
+    if work.advanced == begin:
+        raise _ended(condition, within, answer)
+    stalled = replace(answer, saw=f"{answer.saw}; no progress for {durations.limit(within)}")
+    raise _ended(condition, round((end - begin) / SECOND), stalled)
+
+
+def _ended(condition: Condition, waited: float, answer: Answer) -> NotMet | CantTell:
+    """Return the error of a wait that ended with this answer after that many seconds."""
     if answer.verdict == "no":
-        raise _missed(condition, within, answer, f"not within {within:g} s; last seen: {answer.saw}")
-    unseen = not_seen(condition.code, condition.name, within, answer.saw)
-    raise carrying(CantTell(condition.name, within, answer.saw), unseen)
+        return _missed(condition, waited, answer, f"not within {waited:g} s; last seen: {answer.saw}")
+    unseen = not_seen(condition.code, condition.name, waited, answer.saw)
+    return carrying(CantTell(condition.name, waited, answer.saw), unseen)
 
 
-class _Work:
+class Work:
     """Follows the progress of the work that a wait depends on."""
 
     def __init__(self, progress: Progress | None, observer: Observer, every: float, begin: int) -> None:
         self._progress, self._observer = progress, observer
         self._every = round(every * SECOND)
         self._looked = begin
+        self.advanced = begin
+        """When the last new mark was seen (mono ns)."""
         self._seen: set[Hashable] = set()
 
-    def has_advanced(self, now: int, *, last_chance: bool) -> bool:
+    def has_advanced(self, now: int, *, last_chance: bool = False) -> bool:
         """Return whether the work shows a new mark. Asks the site only now and then, and before the wait gives up."""
         if self._progress is None or not (last_chance or now - self._looked >= self._every):
             return False
@@ -218,6 +262,7 @@ class _Work:
         except SiteError:
             return False
         self._seen |= new
+        self.advanced = now if new else self.advanced
         return bool(new)
 
 

@@ -13,15 +13,24 @@ from pytest_pveha.handles.agent import AgentAway
 from pytest_pveha.handles.backups import Backup
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.handles.isolation import addresses, foreign_volumes, hazards, open_links
+from pytest_pveha.observe import limits, progress
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.finding import carrying, define
+from pytest_pveha.terms.guest_id import GuestId
 
 _DISK = re.compile(r"(?:scsi|virtio|sata|ide|mp)\d+|rootfs")
 NO_AGENT = "No QEMU guest agent configured"
 """PVE's answer for a VM that is configured without an agent: it says nothing about the copy (qemu-server)."""
 _REFUSED = frozenset({"lxc"})
+
+ONE_PER_CENT = 3600.0
+"""Seconds without a new line after which a VM's restore has stalled. It logs each per cent of a disk."""
+UNSEEN_RESTORE = 24 * 3600.0
+"""Seconds for a container's restore, which logs nothing until it ends (pve-container 6.1.10, LXC/Create.pm)."""
+BOOTS = 1200.0
+"""Seconds for the boot of a copy. Without a network, its services may each wait for their own timeout."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,7 +141,12 @@ def restored(copy: RestoredCopy) -> Condition:
         failed = RESTORE_FAILED(copy.of.sid, f"{last.ended[:200]}: {why[:200]}", copy=copy.sid)
         raise carrying(NotMet(failed.text, failed.details), failed)
 
-    return Condition(f"{copy.of.sid} is restored", ask)
+    def logged(observer: Observer) -> list[int]:
+        copies = observer.site.copies
+        return [len(copies.log(task.upid, copy.node)) for task in copies.restores(copy.sid, copy.node, copy.since)[:1]]
+
+    limit = ONE_PER_CENT if GuestId.of(copy.sid).is_vm else UNSEEN_RESTORE
+    return Condition(f"{copy.of.sid} is restored", ask, limit=limit, progress=logged)
 
 
 @expectation(
@@ -150,7 +164,7 @@ def unlocked(copy: RestoredCopy) -> Condition:
         lock = settings.get("lock", "")
         return no(f"{copy.sid} is locked ({lock})") if lock else yes(f"{copy.sid} is not locked")
 
-    return Condition(f"the copy of {copy.of.sid} is not locked", ask)
+    return Condition(f"the copy of {copy.of.sid} is not locked", ask, limit=limits.ASKING)
 
 
 @expectation(
@@ -165,7 +179,7 @@ def runs(copy: RestoredCopy) -> Condition:
             return yes(f"{copy.sid} runs on {copy.node}")
         return no(f"no process of {copy.sid} on {copy.node}")
 
-    return Condition(f"the copy of {copy.of.sid} runs", ask)
+    return Condition(f"the copy of {copy.of.sid} runs", ask, limit=2 * progress.STALLED, progress=progress.migrations)
 
 
 @expectation(
@@ -183,7 +197,7 @@ def answers_inside(copy: RestoredCopy) -> Condition:
             return cant_tell(str(away)) if NO_AGENT in str(away) else no(str(away))
         return yes(f"{copy.sid} responds inside")
 
-    return Condition(f"the copy of {copy.of.sid} responds inside", ask)
+    return Condition(f"the copy of {copy.of.sid} responds inside", ask, limit=BOOTS)
 
 
 # --- kept apart ------------------------------------------------------------------------------------------------------

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pytest_pveha.clock import SECOND
 from pytest_pveha.handles.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.node import Node
-from pytest_pveha.observe import ha
+from pytest_pveha.observe import ha, limits, progress
 from pytest_pveha.observe.answer import Answer, cant_tell, never, no, yes
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
@@ -32,7 +32,9 @@ def runs_on(guest: Guest, node: Node) -> Condition:
         reason = why.of(observer, observer.site.nodes[at], [guest.sid])
         return never(answer.saw + reason) if reason else no(answer.saw)
 
-    return Condition(f"{guest.sid} runs on {node.name}", ask)
+    return Condition(
+        f"{guest.sid} runs on {node.name}", ask, limit=limits.HA_ACTS, progress=progress.migrations, guests=[guest]
+    )
 
 
 @expectation(
@@ -42,7 +44,7 @@ def runs_on(guest: Guest, node: Node) -> Condition:
 )
 def answers(guest: Guest) -> Condition:
     """The guest has answered every probe for ten seconds."""
-    return Condition(f"{guest.sid} responds", ha.answering(Guests([guest])).ask)
+    return Condition(f"{guest.sid} responds", ha.answering(Guests([guest])).ask, guests=[guest])
 
 
 @expectation(
@@ -59,7 +61,13 @@ def started_again(guest: Guest, on: Node) -> Condition:
             return placed
         return _age(observer, guest, on, younger=True)
 
-    return Condition(f"{guest.sid} is started again on {on.name}", ask)
+    return Condition(
+        f"{guest.sid} is started again on {on.name}",
+        ask,
+        limit=limits.HA_ACTS,
+        progress=progress.migrations,
+        guests=[guest],
+    )
 
 
 @expectation(
@@ -76,7 +84,7 @@ def untouched(guest: Guest, on: Node) -> Condition:
             return placed
         return _age(observer, guest, on, younger=False)
 
-    return Condition(f"HA leaves {guest.sid} alone on {on.name}", ask)
+    return Condition(f"HA leaves {guest.sid} alone on {on.name}", ask, limit=limits.ASKING)
 
 
 def _age(observer: Observer, guest: Guest, node: Node, *, younger: bool) -> Answer:

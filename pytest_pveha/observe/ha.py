@@ -4,18 +4,21 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection
+from dataclasses import replace
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.cluster import Manager, Service
 from pytest_pveha.handles.guest import Guests, Nodes
 from pytest_pveha.handles.node import Node
+from pytest_pveha.observe import limits, progress
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.clocks import wrong_clock
 from pytest_pveha.observe.condition import Condition, each_of, expectation
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.traces import read_tasks
 from pytest_pveha.observe.watchers.witness import WITNESS_TIMEOUT
+from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.changes import Change, Traces, who_did
 from pytest_pveha.terms.expectations import WHOLE_QUORUM
 from pytest_pveha.terms.guest_id import GuestId
@@ -59,7 +62,15 @@ def membership_lost(victim: Node) -> Condition:
             return no(f"{victim.name} left, and the others are not quorate")
         return yes(f"{victim.name} is offline, the others are quorate")
 
-    return Condition(f"the cluster notices that {victim.name} is gone", ask)
+    return Condition(
+        f"the cluster notices that {victim.name} is gone", ask, limit=limits.after_membership(limits.ASKING)
+    )
+
+
+def shut_down(victim: Node) -> Condition:
+    """The node has left the cluster in a clean shutdown, which first moves or stops its guests."""
+    limit = limits.after_boot([victim], 0.0)  # its own last reboots include the time to unmount and power off
+    return replace(membership_lost(victim), limit=limit, progress=progress.migrations, patient=True)
 
 
 _MOVED = ("recover service '", "' to 'started'")
@@ -95,7 +106,7 @@ def fenced(victim: Node) -> Condition:
             return no(f"its services were moved, but no CRM journal says {line!r}: recovered without a fence")
         return answer
 
-    return Condition(f"node {victim.name} is fenced", ask)
+    return Condition(f"node {victim.name} is fenced", ask, limit=limits.HA_ACTS)
 
 
 @expectation(
@@ -129,7 +140,7 @@ def at_rest(nodes: Nodes) -> Condition:
             return no(f"the LRM of {', '.join(guarding)} is {manager.lrms[guarding[0]].state}")
         return yes(f"the LRM of {', '.join(nodes.names)} is idle")
 
-    return Condition(f"{', '.join(nodes.names)} guards no guest", ask)
+    return Condition(f"{', '.join(nodes.names)} guards no guest", ask, limit=ha_timers.RELEASES + ha_timers.LOCK)
 
 
 @expectation(
@@ -153,7 +164,7 @@ def led_by(nodes: Nodes) -> Condition:
             return no(f"{manager.master} is called CRM master, and has not written yet")
         return yes(f"{manager.master} is CRM master")
 
-    return Condition(f"one of {', '.join(nodes.names)} leads HA", ask)
+    return Condition(f"one of {', '.join(nodes.names)} leads HA", ask, limit=limits.HA_ACTS)
 
 
 @expectation(
@@ -297,7 +308,7 @@ def nobody_moves() -> Condition:
         moving = under_way(view.manager) or _new(observer, view.manager)
         return no(", ".join(moving)) if moving else yes("each is where it is to be")
 
-    return Condition("no HA service on its way", ask)
+    return Condition("no HA service on its way", ask, limit=limits.HA_ACTS, progress=progress.migrations)
 
 
 @expectation(
@@ -328,7 +339,13 @@ def started(guests: Guests, on: Nodes) -> Condition:
                 return no(f"no process of {', '.join(missing)} on {name}{why.of(observer, on[name], missing)}")
         return yes(", ".join(f"{sid} on {node}" for sid, node in sorted(places.items())))
 
-    return Condition(f"{len(guests)} guests are started on {', '.join(on.names)}", ask)
+    return Condition(
+        f"{len(guests)} guests are started on {', '.join(on.names)}",
+        ask,
+        limit=limits.HA_ACTS,
+        progress=progress.migrations,
+        guests=guests,
+    )
 
 
 @expectation(
@@ -357,7 +374,9 @@ def online(node: Node) -> Condition:
         observer.boot_id(node)
         return yes(f"{node.name} is online, LRM {lrm.state}")
 
-    return Condition(f"node {node.name} is back", ask)
+    return Condition(
+        f"node {node.name} is back", ask, limit=limits.after_boot([node], ha_timers.RECOVERED), patient=True
+    )
 
 
 @expectation(
@@ -385,7 +404,7 @@ def quorum_whole(but: frozenset[str] = frozenset()) -> Condition:
                 return no(f"{node.name} says: quorate {membership.quorate}, missing {', '.join(missing) or 'nobody'}")
         return yes("quorate from every node's view")
 
-    return Condition("quorum is whole from every node's view", ask)
+    return Condition("quorum is whole from every node's view", ask, limit=limits.after_membership(2 * limits.ASKING))
 
 
 def _places(observer: Observer, sids: list[str]) -> str:
@@ -444,4 +463,4 @@ def answering(guests: Guests) -> Condition:
             return cant_tell(f"{', '.join(unseen)} could not be asked{'; '.join(['', *reasons])}")
         return yes(f"{len(guests)} guests respond")
 
-    return Condition(f"{len(guests)} guests respond again", ask)
+    return Condition(f"{len(guests)} guests respond again", ask, guests=guests)

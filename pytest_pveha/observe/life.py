@@ -7,10 +7,12 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.guest import Guests
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.watchdog import SOFTWARE
+from pytest_pveha.observe import limits, progress
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.reachable import answering
+from pytest_pveha.terms import ha_timers
 
 CONNECT_TIMEOUT = 0.25
 """Seconds in which the kernel of a live node answers a connect, or refuses it."""
@@ -54,7 +56,7 @@ def silent(victim: Node) -> Condition:
             observer.site.clock.sleep(HALF_A_PERIOD)
         return no(f"{victim.name} lives on: it responds")
 
-    return Condition(f"node {victim.name} falls silent", ask, closely=True)
+    return Condition(f"node {victim.name} falls silent", ask, closely=True, limit=3 * ha_timers.RESET)
 
 
 @expectation(
@@ -73,7 +75,9 @@ def reset(victim: Node) -> Condition:
             return yes(f"{victim.name} was reset: its boot id is {now}")
         return no(f"{victim.name} was not reset: it responds, and its boot id is the same")
 
-    return Condition(f"node {victim.name} is reset", ask)
+    return Condition(
+        f"node {victim.name} is reset", ask, limit=limits.after_boot([victim], ha_timers.RESET), patient=True
+    )
 
 
 @expectation(
@@ -100,7 +104,12 @@ def restarted_as_set(victim: Node) -> Condition:
                 return yes(f"{victim.name} restarted by itself ({why})")
         return no(f"{victim.name} is dark, though it is set to restart ({why})")
 
-    return Condition(f"node {victim.name} restarts as it is set to", ask)
+    return Condition(
+        f"node {victim.name} restarts as it is set to",
+        ask,
+        limit=limits.after_boot([victim], ha_timers.RESET),
+        patient=True,
+    )
 
 
 @expectation(
@@ -133,7 +142,13 @@ def recovered(residents: Guests, victim: Node) -> Condition:
         _note_life(observer, victim)
         return yes(", ".join(f"{sid} on {node}" for sid, node in sorted(places.items())))
 
-    return Condition(f"{len(residents)} guests of {victim.name} run again, there or elsewhere", ask)
+    return Condition(
+        f"{len(residents)} guests of {victim.name} run again, there or elsewhere",
+        ask,
+        limit=limits.HA_ACTS,
+        progress=progress.migrations,
+        guests=residents,
+    )
 
 
 def _is_back(observer: Observer, victim: Node) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pytest_pveha.handles.guest import Guests
 from pytest_pveha.handles.node import Node
-from pytest_pveha.observe import ha
+from pytest_pveha.observe import ha, limits, progress
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
@@ -34,7 +34,7 @@ def not_fenced(victim: Node) -> Condition:
             return answer
         return no(answer.saw) if answer.verdict == "yes" else yes(f"no CRM journal says that {victim.name} was fenced")
 
-    return Condition(f"node {victim.name} was not fenced", ask)
+    return Condition(f"node {victim.name} was not fenced", ask, limit=limits.ASKING)
 
 
 @expectation(
@@ -54,7 +54,7 @@ def closed_its_watchdog(victim: Node) -> Condition:
             return yes(f"the LRM of {victim.name}: {_CLOSED}")
         return no(f"the LRM of {victim.name} never closed its watchdog: the node was reset on its way down")
 
-    return Condition(f"node {victim.name} went down without its watchdog", ask)
+    return Condition(f"node {victim.name} went down without its watchdog", ask, limit=limits.ASKING)
 
 
 @expectation(
@@ -77,7 +77,7 @@ def empty(node: Node) -> Condition:
             return no(f"{node.name} is empty, and its watchdog is still held open")
         return yes(f"{node.name} is empty")
 
-    return Condition(f"node {node.name} is empty", ask)
+    return Condition(f"node {node.name} is empty", ask, limit=limits.HA_ACTS, progress=progress.migrations)
 
 
 @expectation(
@@ -91,7 +91,7 @@ def votes(node: Node) -> Condition:
         saw = f"{node.name} says: quorate {seen.quorate}, {seen.total} of {seen.expected} votes"
         return yes(saw) if seen.quorate and seen.total == seen.expected else no(saw)
 
-    return Condition(f"node {node.name} votes", ask)
+    return Condition(f"node {node.name} votes", ask, limit=limits.ASKING)
 
 
 @expectation(
@@ -114,7 +114,13 @@ def frozen(guests: Guests, victim: Node) -> Condition:
                 return no(f"{sid} is {row.state} on {row.node}")
         return yes(f"{', '.join(guests.sids)} frozen on {victim.name}")
 
-    return Condition(f"{len(guests)} guests are frozen on {victim.name}", ask)
+    return Condition(
+        f"{len(guests)} guests are frozen on {victim.name}",
+        ask,
+        limit=limits.HA_ACTS,
+        progress=progress.migrations,
+        patient=True,
+    )
 
 
 @expectation(
@@ -136,4 +142,4 @@ def recovered_or_home(guests: Guests, victim: Node) -> Condition:
         fenced = ha.find_in_journals(observer, observer.site.nodes - {victim}, _FENCED.format(node=victim.name))
         return no(f"{', '.join(away)} left {victim.name}, and {fenced.saw}") if fenced.verdict == "no" else fenced
 
-    return Condition(f"guests left {victim.name} after its fence alone", ask)
+    return Condition(f"guests left {victim.name} after its fence alone", ask, limit=limits.ASKING)

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from pytest_pveha.handles.guest import Guests, Nodes
 from pytest_pveha.handles.ha_homes import company, rightful
+from pytest_pveha.observe import limits
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
@@ -44,7 +45,7 @@ def by_the_rules(guests: Guests) -> Condition:
             return cant_tell("; ".join(reasons))
         return no("; ".join(wrong)) if wrong else yes(f"{len(guests)} guests are where their rules allow")
 
-    return Condition(f"{len(guests)} guests are where HA's rules allow them to be", ask)
+    return Condition(f"{len(guests)} guests are where HA's rules allow them to be", ask, limit=limits.ASKING)
 
 
 def _parted_or_met(together: bool, sids: frozenset[str], where: Mapping[str, str]) -> str:
@@ -93,7 +94,7 @@ def within_memory(nodes: Nodes) -> Condition:
         sizes = ", ".join(f"{name} {_gib(size)} of {_gib(has[name][0])}" for name, size in promised.items())
         return no("; ".join(over)) if over else yes(sizes)
 
-    return Condition(f"the guests on {', '.join(nodes.names)} fit into memory", ask)
+    return Condition(f"the guests on {', '.join(nodes.names)} fit into memory", ask, limit=limits.ASKING)
 
 
 def _gib(size: int) -> str:

@@ -77,16 +77,27 @@ def _sent(log: Iterable[str]) -> tuple[int, str] | None:
     return (changes, last) if changes else None
 
 
-def replications(observer: Observer) -> list[Hashable]:
-    """Return the marks of the running replication jobs. A node runs one at a time, so all of them count."""
-    site = observer.site
-    marks: list[Hashable] = []
-    for node in site.nodes.names:
-        with suppress(SiteError):
-            for job in site.replication.on(node).values():
-                if job.running and job.fail_count < TRIES:
-                    marks.append((job.id, node, _sent(site.replication.log(job.id, node))))
-    return marks
+class Replications:
+    """The marks of the running replication jobs. A node runs one at a time, so all of them count.
+
+    Only the first runs of each job do, because their schedules never end.
+    """
+
+    def __init__(self) -> None:
+        self._runs: dict[str, set[int]] = {}
+
+    def __call__(self, observer: Observer) -> list[Hashable]:
+        """Return how much each job has sent."""
+        site = observer.site
+        marks: list[Hashable] = []
+        for node in site.nodes.names:
+            with suppress(SiteError):
+                for job in (job for job in site.replication.on(node).values() if job.running):
+                    runs = self._runs.setdefault(job.id, set())
+                    runs.add(job.last_try)
+                    if len(runs) <= TRIES:
+                        marks.append((job.id, job.last_try, _sent(site.replication.log(job.id, node))))
+        return marks
 
 
 class Recovery:

@@ -9,9 +9,11 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles import corosync
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node
+from pytest_pveha.observe import limits
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, yes
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.terms import ha_timers
 
 PROBE = "/etc/pve/priv/pveha-write-probe"
 """A file that is written and removed again, to see whether a node may write. Only root can read files there."""
@@ -58,7 +60,9 @@ def _all_say(nodes: Nodes, *, quorate: bool) -> Condition:
                 )
         return yes(f"{word}: {'; '.join(counts)}")
 
-    return Condition(f"{_names(nodes)}: {word} by their own word", ask)
+    return Condition(
+        f"{_names(nodes)}: {word} by their own word", ask, limit=limits.after_membership(3 * ha_timers.ROUND)
+    )
 
 
 @expectation(
@@ -85,7 +89,7 @@ def refuses_writes(nodes: Nodes) -> Condition:
                 return no(f"{node.name} wrote a file below /etc/pve, though it is cut off")
         return yes(f"{_names(nodes)}: {corosync.DENIED}")
 
-    return Condition(f"{_names(nodes)}: nothing can be written below /etc/pve", ask)
+    return Condition(f"{_names(nodes)}: nothing can be written below /etc/pve", ask, limit=ha_timers.ROUND)
 
 
 @expectation(
@@ -114,7 +118,12 @@ def reset(nodes: Nodes) -> Condition:
             return no("; ".join(waiting))
         return yes("; ".join(f"{node.name} has a new boot id{_why(observer, node)}" for node in nodes))
 
-    return Condition(f"{_names(nodes)}: reset by the own watchdog", ask)
+    return Condition(
+        f"{_names(nodes)}: reset by the own watchdog",
+        ask,
+        limit=limits.after_boot(nodes, ha_timers.RESET),
+        patient=True,
+    )
 
 
 def _began(observer: Observer) -> int:
@@ -156,7 +165,11 @@ def one_side(one: Nodes, other: Nodes) -> Condition:
             return yes(f"quorate: {words}")
         return no(f"quorate: {words}")
 
-    return Condition(f"one side of {_names(one)} and {_names(other)} goes on", ask)
+    return Condition(
+        f"one side of {_names(one)} and {_names(other)} goes on",
+        ask,
+        limit=limits.after_membership(3 * ha_timers.ROUND),
+    )
 
 
 def _quorate(observer: Observer, nodes: Nodes) -> dict[str, bool]:
@@ -177,7 +190,11 @@ def loser_refuses_writes(one: Nodes, other: Nodes) -> Condition:
             return no(f"{_names(one)} and {_names(other)} are both quorate")
         return refuses_writes(side).ask(observer)
 
-    return Condition(f"the side of {_names(one)} and {_names(other)} that lost writes nothing below /etc/pve", ask)
+    return Condition(
+        f"the side of {_names(one)} and {_names(other)} that lost writes nothing below /etc/pve",
+        ask,
+        limit=ha_timers.ROUND,
+    )
 
 
 @expectation(
@@ -201,7 +218,12 @@ def loser_reset(one: Nodes, other: Nodes) -> Condition:
             losers.extend(node for node in side if node.name in guarding)
         return reset(Nodes(losers)).ask(observer)
 
-    return Condition(f"the side of {_names(one)} and {_names(other)} that lost is reset by its watchdogs", ask)
+    return Condition(
+        f"the side of {_names(one)} and {_names(other)} that lost is reset by its watchdogs",
+        ask,
+        limit=limits.after_boot([*one, *other], ha_timers.RESET),
+        patient=True,
+    )
 
 
 @expectation(
@@ -239,7 +261,11 @@ def _device(nodes: Nodes, *, votes: bool) -> Condition:
                 return no(f"{node.name} counts {quorum.device} votes of the quorum device ({counts[-1]})")
         return yes("; ".join(counts))
 
-    return Condition(f"{_names(nodes)}: the quorum device {'votes' if votes else 'is gone'}", ask)
+    return Condition(
+        f"{_names(nodes)}: the quorum device {'votes' if votes else 'is gone'}",
+        ask,
+        limit=limits.after_membership(limits.ASKING),
+    )
 
 
 @expectation(
@@ -257,7 +283,9 @@ def device_missed(nodes: Nodes) -> Condition:
             return no(f"{', '.join(blind)} says that it is connected")
         return yes("; ".join(f"{name}: {state}" for name, state in states.items()))
 
-    return Condition(f"{_names(nodes)} say that the quorum device is missing", ask)
+    return Condition(
+        f"{_names(nodes)} say that the quorum device is missing", ask, limit=limits.after_membership(limits.ASKING)
+    )
 
 
 @expectation(
@@ -276,7 +304,7 @@ def links_up(nodes: Nodes) -> Condition:
                     return no(f"{node.name} does not call link {link} connected to everybody")
         return yes("every link is up from every node's view")
 
-    return Condition("all corosync links are up again", ask)
+    return Condition("all corosync links are up again", ask, limit=limits.after_membership(limits.ASKING))
 
 
 @expectation(
@@ -295,7 +323,7 @@ def link_up(nodes: Nodes, link: int) -> Condition:
                 return no(f"{node.name} does not call link {link} connected to everybody")
         return yes(f"link {link} is up from every node's view")
 
-    return Condition(f"link {link} is up again", ask)
+    return Condition(f"link {link} is up again", ask, limit=limits.after_membership(limits.ASKING))
 
 
 def _names(nodes: Nodes) -> str:

@@ -12,7 +12,7 @@ from pytest_pveha.handles.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.replicas import Replicas
 from pytest_pveha.handles.replication import Status
 from pytest_pveha.handles.site import Site
-from pytest_pveha.observe import ha
+from pytest_pveha.observe import ha, limits, progress
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, each_of, expectation
 from pytest_pveha.observe.observer import Observer
@@ -20,7 +20,10 @@ from pytest_pveha.record.kinds import Seen
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.placement import seen_name
 
-_SOON = 16 * 60
+_SCHEDULER = 60
+"""Seconds between two rounds of pvescheduler (pve-manager, PVE/Service/pvescheduler.pm)."""
+
+_SOON = 15 * 60 + _SCHEDULER
 """Seconds for which we wait for a job's own schedule. Jobs with Proxmox's default, ``*/15``, are never triggered."""
 
 
@@ -109,7 +112,7 @@ def started_from(replicas: Replicas) -> Condition:
             sources.append(f"{guest.sid} on {where} from {oldest.epoch}")
         return yes("; ".join(sources) or "no guest is replicated by the cluster's jobs")
 
-    return Condition("what each guest started from is known", ask)
+    return Condition("what each guest started from is known", ask, limit=limits.ASKING)
 
 
 @expectation(
@@ -133,7 +136,7 @@ def turned_round(replicas: Replicas) -> Condition:
                 wrong.append(f"{where} has no job that replicates {guest.sid} to {home}")
         return no("; ".join(wrong)) if wrong else yes("every job goes back to where its guest was")
 
-    return Condition("the replication jobs turn round", ask)
+    return Condition("the replication jobs turn round", ask, limit=3 * _SCHEDULER)
 
 
 @expectation(
@@ -181,4 +184,6 @@ def synced(replicas: Replicas, *, trigger: bool = False) -> Condition:
             return no("; ".join(late))
         return cant_tell("; ".join(queued)) if queued else yes("every job has run well since")
 
-    return Condition("every guest was replicated again", ask)
+    return Condition(
+        "every guest was replicated again", ask, limit=2 * _SOON + progress.STALLED, progress=progress.Replications()
+    )

@@ -11,6 +11,7 @@ from pytest_pveha.handles.guest import Guests, Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.storage_server import Served
 from pytest_pveha.handles.storages import HOLDS_GUESTS
+from pytest_pveha.observe import limits
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
@@ -20,6 +21,9 @@ from pytest_pveha.terms.guest_id import GuestId
 
 PATIENT = 60.0
 """Seconds for a node to list its storages: it waits for one silent server after the other (pve-storage, 10 s each)."""
+
+PATHS_RETURN = 180.0
+"""Seconds in which a path works again: iscsid's next login, and multipathd's next check of the path."""
 
 
 def at_hand(observer: Observer, nodes: Iterable[str]) -> dict[str, list[str] | None]:
@@ -69,7 +73,7 @@ def noticed(storage: Served, nodes: Nodes) -> Condition:
             return no(f"{first.name} calls {storage.name} active")
         return yes(f"{first.name} calls {storage.name} inactive")
 
-    return Condition(f"{storage.name} is seen to be inactive", ask)
+    return Condition(f"{storage.name} is seen to be inactive", ask, limit=limits.ASKING)
 
 
 @expectation(
@@ -90,7 +94,7 @@ def active(storage: Served, nodes: Nodes) -> Condition:
                 return no(f"{node.name} calls {storage.name} inactive")
         return yes(f"every node calls {storage.name} active")
 
-    return Condition(f"{storage.name} is active on every node", ask)
+    return Condition(f"{storage.name} is active on every node", ask, limit=limits.ASKING)
 
 
 @expectation(
@@ -109,7 +113,7 @@ def paths_back(storage: Served) -> Condition:
         count = sum(path.works for _, _, path in storage.paths())
         return yes(f"all {count} paths work" if count else f"{storage.name} has no paths to a SAN")
 
-    return Condition(f"all paths to {storage.name} work", ask)
+    return Condition(f"all paths to {storage.name} work", ask, limit=PATHS_RETURN)
 
 
 def _working(luns: Iterable[multipath.Lun]) -> Counter[tuple[str, str]]:
@@ -131,7 +135,7 @@ def left_on(guests: Guests, node: Node) -> Condition:
             f"doesn't watch storages, so they would hang until somebody moves them or the storage returns"
         )
 
-    return Condition(f"what HA does with the guests of {node.name} is on record", ask)
+    return Condition(f"what HA does with the guests of {node.name} is on record", ask, limit=limits.ASKING)
 
 
 def errors_read(guests: Guests) -> Condition:
@@ -154,4 +158,4 @@ def errors_read(guests: Guests) -> Condition:
             counts.append(f"{guest.sid} {failed}")
         return yes(f"failed requests: {', '.join(counts) or 'no VM is concerned'}")
 
-    return Condition("what QEMU counts of failed requests is on record", ask)
+    return Condition("what QEMU counts of failed requests is on record", ask, limit=limits.ASKING)

@@ -8,12 +8,14 @@ from pytest_pveha.handles.boot import running_kernel
 from pytest_pveha.handles.cluster import Manager
 from pytest_pveha.handles.guest import Guests, Nodes
 from pytest_pveha.handles.node import Node
+from pytest_pveha.observe import limits, progress
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.clocks import wrong_clock
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.ha import under_way
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.snapshot import Snapshot
+from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.placement import Placement
 
 
@@ -40,7 +42,7 @@ def emptied(node: Node) -> Condition:
             return no(f"still running on {node.name}: {', '.join(running)}")
         return yes(f"no HA guest is on {node.name}")
 
-    return Condition(f"node {node.name} is empty", ask)
+    return Condition(f"node {node.name} is empty", ask, limit=limits.HA_ACTS, progress=progress.migrations)
 
 
 @expectation(
@@ -66,7 +68,13 @@ def rebooted(node: Node, before: Snapshot) -> Condition:
             return no(f"{node.name} has booted, and {clock or 'its LRM has not written a fresh stamp'}")
         return yes(f"{node.name} has booted again and is a member")
 
-    return Condition(f"node {node.name} is back from its reboot", ask)
+    return Condition(
+        f"node {node.name} is back from its reboot",
+        ask,
+        limit=limits.after_boot([node], ha_timers.RECOVERED),
+        progress=progress.migrations,
+        patient=True,
+    )
 
 
 @expectation(
@@ -97,7 +105,7 @@ def ha_working(nodes: Nodes) -> Condition:
             return no(f"still on their way: {', '.join(moving)}")
         return yes(f"{manager.master} is master, every LRM writes")
 
-    return Condition("the HA manager works on every node", ask)
+    return Condition("the HA manager works on every node", ask, limit=limits.HA_ACTS, progress=progress.migrations)
 
 
 @expectation(
@@ -132,7 +140,7 @@ def home(guests: Guests, before: Snapshot) -> Condition:
                 return no(f"no process of {', '.join(missing)} on {name}")
         return yes(f"{len(guests)} guests are where they were")
 
-    return Condition(f"{len(guests)} guests are home", ask)
+    return Condition(f"{len(guests)} guests are home", ask, limit=limits.HA_ACTS, progress=progress.migrations)
 
 
 @expectation(
@@ -161,7 +169,7 @@ def settled(guests: Guests, before: Snapshot) -> Condition:
             return no(f"still on their way: {', '.join(moving)}")
         return yes(f"{len(guests)} guests are as they were")
 
-    return Condition(f"{len(guests)} guests are settled", ask)
+    return Condition(f"{len(guests)} guests are settled", ask, limit=limits.HA_ACTS, progress=progress.migrations)
 
 
 @expectation(
@@ -190,7 +198,7 @@ def same_version(nodes: Nodes) -> Condition:
             versions[name] = f"{version}, kernel {kernel}"
         return _same(versions)
 
-    return Condition("every node has the same version", ask)
+    return Condition("every node has the same version", ask, limit=limits.ASKING)
 
 
 def _same(versions: dict[str, str]) -> Answer:

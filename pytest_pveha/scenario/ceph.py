@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
@@ -10,6 +10,7 @@ from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ceph.daemon import OsdDaemon
 from pytest_pveha.handles.ceph.maps import OsdMap
 from pytest_pveha.handles.node import Node
+from pytest_pveha.inventory import parse_duration
 from pytest_pveha.judge import Measure, estimated_rebuild_time, rebuild_time
 from pytest_pveha.observe import ceph, ceph_map
 from pytest_pveha.observe.answer import Answer, no, yes
@@ -68,7 +69,7 @@ class Outlook:
     @property
     def out_within(self) -> str:
         """By then what is down is out."""
-        return f"{(self.down_out or 600.0) + SLACK:.0f} s"
+        return f"{(self.down_out or ceph.DOWN_OUT) + SLACK:.0f} s"
 
     @property
     def unproven(self) -> str:
@@ -105,7 +106,8 @@ class Outlook:
 
     def given_up(self, osd: OsdDaemon) -> Condition:
         """The mons have marked it out by themselves; where they leave in what is lost, all is as foretold still."""
-        return ceph.as_predicted(self.told) if osd.id in self.told.stays_in else ceph.marked_out(osd)
+        given_up = ceph.as_predicted(self.told) if osd.id in self.told.stays_in else ceph.marked_out(osd)
+        return replace(given_up, limit=parse_duration(self.out_within))
 
     def begun(self) -> Condition:
         """The rebuild has begun by itself, where there is a place for what was lost; else all is as foretold still."""
@@ -143,7 +145,7 @@ def progress(seconds: float) -> Condition:
             f"{least - lacking} copies made in {(now - begin) / SECOND:.0f} s, {rate:.1f} a second; {lacking} to go"
         )
 
-    return Condition(f"it is rebuilt for {seconds / 60:.0f} min", ask)
+    return Condition(f"it is rebuilt for {seconds / 60:.0f} min", ask, limit=seconds + SLACK)
 
 
 def outlook(observer: Observer, *nodes: Node, osds: tuple[OsdDaemon, ...] = (), noout: bool = False) -> Outlook:
@@ -173,4 +175,4 @@ def _down_out(observer: Observer) -> float:
     try:
         return told_by(observer, lambda node: shell.down_out_interval(node, observer.site.clock.deadline(ASK)))
     except SiteError:
-        return 600.0  # as shipped
+        return ceph.DOWN_OUT

@@ -10,7 +10,7 @@ from pytest_pveha.handles.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.ha_homes import homes, places_after, together
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
-from pytest_pveha.observe import ha
+from pytest_pveha.observe import ha, limits, progress
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
@@ -88,7 +88,7 @@ class Homes:
                 saw.append(answer.saw + remark(guest, answer.saw))
             return _parted(observer, [bundle for bundle in kept if bundle & {*guests.sids}]) or yes("; ".join(saw))
 
-        return Condition(text, ask)
+        return Condition(text, ask, limit=limits.HA_ACTS, progress=progress.migrations)
 
     def _finding(self, guest: Guest, saw: str) -> str:
         if self.of.get(guest.sid) or guest.preferred_node in (None, saw.rpartition(" ")[2]):

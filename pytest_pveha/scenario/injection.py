@@ -23,10 +23,12 @@ from pytest_pveha.observe.condition import wait_until
 from pytest_pveha.observe.ha import guarding, led_by, quorum_whole
 from pytest_pveha.observe.journals import Journals
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.progress import STALLED
 from pytest_pveha.observe.watchers.bmc_log import BmcLogs
 from pytest_pveha.observe.watchers.explained import Explained
 from pytest_pveha.observe.watchers.milestones import note_fences
 from pytest_pveha.scenario.watch import Watch
+from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.finding import define
 
 CUTS = frozenset({"network", "quorum"})
@@ -41,14 +43,11 @@ TRIED = TRIAL_LIMIT + TRIAL_GRACE
 DIES_LATER = 100.0
 """Seconds after a fault by which a watchdog has reset its victim, if at all. Until then canaries are read closely."""
 
-TAKES_OVER = 180.0
-"""Seconds in which another CRM becomes master: 15 after the lock was released, 120 if it must run out."""
+TAKES_OVER = ha_timers.LOCK + 6 * ha_timers.ROUND
+"""Seconds in which another CRM becomes master, even if the lock must expire. After its release that takes 15."""
 
 REJOIN = 60.0
 """Seconds in which all nodes are one cluster again after a trial."""
-
-DATA_AGAIN = 300.0
-"""Seconds in which what was written during a trial has all its copies again."""
 
 NOT_WHOLE_AFTER_TRIAL = define(
     "trial-cut-did-harm",
@@ -149,6 +148,7 @@ class Injection:
         survey = self._guard.interlock(fault.reach, standing)
         majority = 2 * len(fault.reach.beside(standing).nodes) < len(site.nodes)
         ring = corosync.Ring.of(survey.totem, device=bool(survey.device_votes))
+        observer.incident.settles = ring.settles
         self.victims.update(victims if request.dies else ())
         changes = ring.settles if fault.reach.costs_membership else 0.0
         news = fault.causes().made_on(victims, majority=majority, changes=changes, ids=self._node_ids())
@@ -217,7 +217,7 @@ class Injection:
             # otherwise the watchdogs would count through both cuts, and reset their nodes in the second
             wait_until(guarding(guarded, clock.now().utc / SECOND), REJOIN, observer)
             if site.has_ceph and not standing:  # a fault in force may have cost it copies
-                wait_until(ceph.clean(), DATA_AGAIN, observer)
+                wait_until(ceph.clean(), STALLED, observer)
         except (NotMet, CantTell) as error:
             raise harm_seen(NOT_WHOLE_AFTER_TRIAL("", error.last_seen, seconds=TRIAL)) from error
 

@@ -43,7 +43,7 @@ LIVE = 10.0
 """Seconds a VM may be away in a live migration: 0.03 to 0.15 were measured, and a restart takes longer than this."""
 
 WITHOUT_QUORUM = 1200
-"""Seconds a guest may be away if resets cost the cluster its quorum: HA must wait until the nodes have booted."""
+"""Seconds for which plans expect guests to be down if resets cost the cluster its quorum, and nodes must boot."""
 
 
 class Live(Objective):

@@ -74,7 +74,7 @@ def policy_of(
     """
     name = policy_name(site)
     others, home = site.nodes - {victim}, Nodes([victim])
-    unfenced, lost = nodes.not_fenced(victim), ha.membership_lost(victim)
+    unfenced, lost = nodes.not_fenced(victim), ha.shut_down(victim)
     at_home, elsewhere = ha.started(guests, on=home), ha.started(guests, on=others)
     anywhere = ha.started(guests, on=site.nodes)
     returned = homes_of(site).returned(guests, victim)

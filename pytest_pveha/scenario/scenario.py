@@ -48,7 +48,8 @@ from pytest_pveha.scenario.as_before import Baseline
 from pytest_pveha.scenario.audits import CANARIES_CLEARED, Aftermath
 from pytest_pveha.scenario.claims import Claims
 from pytest_pveha.scenario.injection import FaultRequest, Guarding, Injection
-from pytest_pveha.scenario.objectives import WITHOUT_QUORUM, Objective, Objectives
+from pytest_pveha.scenario.objectives import Objective, Objectives
+from pytest_pveha.scenario.patience import Patience
 from pytest_pveha.scenario.site_ceph import need_data_without
 from pytest_pveha.scenario.watch import Watch
 from pytest_pveha.terms.finding import Finding, carried_by
@@ -108,6 +109,7 @@ class Scenario:
         self._unprovable: dict[str, str] = {}
         """Measure → why this site can't prove it."""
         self._claims = Claims(observer, begin=self.before_claims)
+        self._patience = Patience(observer, objectives.rto)
         self._held = ExitStack()
 
     @property
@@ -186,10 +188,14 @@ class Scenario:
 
     # --- expect ------------------------------------------------------------------------------------------------------
 
-    def expect(self, condition: Condition, *, within: str, topic: str = "") -> None:
+    def expect(self, condition: Condition, *, within: str | None = None, topic: str = "") -> None:
         """Wait until the condition holds. What is about Proxmox VE is not waited for on a site without it.
 
+        While a fault holds guests down, any wait ends soon after their RTO is missed.
+
         Args:
+            within: a fixed limit. By default the condition's own: Proxmox's timers, the guests' RTO, or for as long
+                as its work progresses.
             topic: in an event, what the condition is about, such as ``ceph``. Only tests that claim ``unmet(topic)``
                 judge it.
 
@@ -197,10 +203,14 @@ class Scenario:
             NotMet: it was seen not to hold within that time. An event goes on instead.
             CantTell: nothing usable was seen. An event goes on instead.
         """
-        seconds = parse_duration(within)
+        if within is None:
+            seconds = self._patience.limit_of(condition)
+        else:
+            seconds = parse_duration(within)
+            condition = replace(condition, limit=seconds, progress=None)
         line = ExpectLine(condition.name, seconds, topic=topic or "", code=condition.code.name)
         try:
-            met = wait_until(condition, seconds, self._observer)
+            met = wait_until(condition, seconds, self._observer, give_up=self._patience.give_up)
         except NotThere as error:
             replace(line, outcome="not_there", saw=error.last_seen).write_to(self._observer.write)
         except (NotMet, CantTell) as error:
@@ -210,6 +220,8 @@ class Scenario:
             )
             if not self._keep_going:
                 raise
+            if outcome == "not_met" and not topic:
+                self._patience.failed(condition)
         else:
             replace(line, outcome="met", saw=met.saw, low=met.low, high=met.high).write_to(self._observer.write)
 
@@ -279,6 +291,7 @@ class Scenario:
         with ExitStack() as fault:
             self._held.callback(fault.close)
             fault.enter_context(self._injection.broken(FaultRequest(make, kind, victims, at_most, dies, grace, trial)))
+            fault.enter_context(self._patience.broken(at_most))
             yield
 
     # --- ask and claim -----------------------------------------------------------------------------------------------
@@ -337,7 +350,7 @@ class Scenario:
         """Return how long guests may be away after a fault that reset some nodes, or all. Needs ``witness``.
 
         That is their RTO if the other nodes are a quorum, counting one vote for each node. Otherwise HA can't act until
-        nodes have booted, so that time is added, up to ``WITHOUT_QUORUM`` in all.
+        nodes have booted, so that time is added.
 
         Args:
             without_quorum: the fault itself kept quorum away until the nodes had booted.
@@ -349,7 +362,7 @@ class Scenario:
         if not boots or (votes.expected - len(boots) >= votes.quorum and not without_quorum):
             return rto
         booting = (max(back for _, back in boots) - max(broken_at, min(gone for gone, _ in boots))) // SECOND
-        return Objective(rto.name, {tier: min(limit + booting, WITHOUT_QUORUM) for tier, limit in rto.by_tier.items()})
+        return rto.plus(booting)
 
     def claim(
         self,

@@ -14,6 +14,15 @@ ROUND: Final = 10.0
 FENCE_DELAY: Final = 60.0
 """How long the CRM misses a node before it tries to fence it."""
 
+LOCK: Final = 120.0
+"""After its last renewal, a lock of the CRM or of an LRM expires (pve-cluster, pmxcfs/memdb.c, CFS_LOCK_TIMEOUT)."""
+
+WATCHDOG_CLIENT: Final = 60
+"""How long watchdog-mux waits for a client that doesn't feed it (watchdog-mux.c)."""
+
+WATCHDOG_RESETS: Final = 10 + 2
+"""From the last time that watchdog-mux fed the hardware: the timeout that it sets, and two for the reset."""
+
 FENCED: Final = (120.0, 140.0)
 """From a node's loss until it is fenced. Its lock expires 120 s after its last renewal, up to a round before the loss,
 and the CRM needs two tries to take it."""
@@ -30,6 +39,12 @@ STARTED: Final = (0.0, 15.0)
 
 IDLE: Final = 5.0
 """What an LRM without guests needs to take its lock."""
+
+RECOVERED: Final = RESET + MASTER_FENCED[1] + STARTED[1]
+"""The longest chain of these timers, from a failure until a guest starts."""
+
+RELEASES: Final = 60 * ROUND
+"""After its last guest, an LRM releases its lock and its watchdog (LRM.pm, ``$max_active_idle_rounds``)."""
 
 
 def start_or_stop(memory: int) -> float:

@@ -21,13 +21,13 @@ def test_a_guest_dies_meanwhile(victim, residents, nodes, guests, faults, run, o
     home = guests.home_of(other)
     run.watch(guests, nodes)
     with faults.power_cut(victim):
-        run.expect(ha.membership_lost(victim), within="1 min")
+        run.expect(ha.membership_lost(victim))
         with faults.guest_killed(other):
-            run.expect(started_again(other, on=home), within="3 min")
-        run.expect(ha.started(residents, on=nodes - {victim}), within="6 min")
-        run.expect(ha.answering(guests), within="20 min")
-    run.expect(ha.online(victim), within="15 min")
-    run.expect(ha.quorum_whole(), within="2 min")
+            run.expect(started_again(other, on=home))
+        run.expect(ha.started(residents, on=nodes - {victim}))
+        run.expect(ha.answering(guests))
+    run.expect(ha.online(victim))
+    run.expect(ha.quorum_whole())
 
     run.claim(downtime(guests), at_most=objectives.rto)
     run.claim(answer_slowdown(guests), at_most=objectives.slowdown)
@@ -42,14 +42,14 @@ def test_a_second_node_is_lost_meanwhile(victim, residents, nodes, guests, fault
     run.need_data_without(victim, second)
     run.watch(guests, nodes)
     with faults.power_cut(victim):
-        run.expect(ha.membership_lost(victim), within="1 min")
+        run.expect(ha.membership_lost(victim))
         with faults.power_cut(second):
-            run.expect(ha.membership_lost(second), within="1 min")
-            run.expect(ha.started(guests, on=nodes - {victim, second}), within="10 min")
-            run.expect(ha.answering(guests), within="20 min")
-        run.expect(ha.online(second), within="15 min")
-    run.expect(ha.online(victim), within="15 min")
-    run.expect(ha.quorum_whole(), within="2 min")
+            run.expect(ha.membership_lost(second))
+            run.expect(ha.started(guests, on=nodes - {victim, second}))
+            run.expect(ha.answering(guests))
+        run.expect(ha.online(second))
+    run.expect(ha.online(victim))
+    run.expect(ha.quorum_whole())
 
     run.claim(downtime(guests), at_most=objectives.rto)
     run.claim(answer_slowdown(guests), at_most=objectives.slowdown)

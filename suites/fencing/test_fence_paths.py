@@ -24,8 +24,8 @@ def test_a_peer_cuts_the_power(victim, nodes, guests, faults, run):
     """A command on one node cuts the power of another node, and of no other machine."""
     run.watch(guests, nodes)
     with faults.power_cut_by_peer(victim):
-        run.expect(ha.membership_lost(victim), within="1 min")
-    run.expect(ha.online(victim), within="15 min")
-    run.expect(ha.quorum_whole(), within="2 min")
+        run.expect(ha.membership_lost(victim))
+    run.expect(ha.online(victim))
+    run.expect(ha.quorum_whole())
 
     run.claim(collateral_resets(victim), none=True)

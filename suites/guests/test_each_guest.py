@@ -18,8 +18,8 @@ def test_killed(guest, home, faults, run, objectives):
     """When a guest's process is killed, HA restarts it on the same node, and it responds again within its RTO."""
     run.watch(guest)
     with faults.guest_killed(guest):
-        run.expect(started_again(guest, on=home), within="3 min")
-        run.expect(answers(guest), within="20 min")
+        run.expect(started_again(guest, on=home))
+        run.expect(answers(guest))
 
     run.claim(recovery_time([guest]), at_most=objectives.rto)
     run.claim(lost_writes([guest]), none=True)
@@ -33,10 +33,10 @@ def test_migrated_there_and_back(guest, home, guests, faults, run, objectives):
     run.watch(guest)
     for node in untried:
         with faults.guest_moved(guest, to=node):
-            run.expect(runs_on(guest, node), within="20 min")
-            run.expect(answers(guest), within="20 min")
-        run.expect(runs_on(guest, home), within="20 min")
-        run.expect(answers(guest), within="20 min")
+            run.expect(runs_on(guest, node))
+            run.expect(answers(guest))
+        run.expect(runs_on(guest, home))
+        run.expect(answers(guest))
 
     run.claim(downtime([guest]), at_most=objectives.rto)
     run.claim(lost_writes([guest]), none=True)
@@ -50,10 +50,10 @@ def test_relocated(guest, home, guests, faults, run, objectives):
     other_node = guests.other_node_for(guest)
     run.watch(guest)
     with faults.guest_moved(guest, to=other_node, alive=False):
-        run.expect(runs_on(guest, other_node), within="20 min")
-        run.expect(answers(guest), within="20 min")
-    run.expect(runs_on(guest, home), within="20 min")
-    run.expect(answers(guest), within="20 min")
+        run.expect(runs_on(guest, other_node))
+        run.expect(answers(guest))
+    run.expect(runs_on(guest, home))
+    run.expect(answers(guest))
 
     run.claim(downtime([guest]), at_most=objectives.rto)
     run.claim(lost_writes([guest]), none=True)
@@ -65,8 +65,8 @@ def test_without_its_network(guest, home, faults, run):
     run.watch(guest)
     with faults.bridge_down(guest):
         run.hold(f"{40 + guest.blur:g} s")
-        run.expect(untouched(guest, on=home), within="30 s")
-    run.expect(answers(guest), within="2 min")
+        run.expect(untouched(guest, on=home))
+    run.expect(answers(guest))
 
     run.claim(downtime([guest]), at_least=35)
 
@@ -78,10 +78,10 @@ def test_in_its_turn_after_others(victim, residents, max_workers, nodes, guests,
     """When the fullest node is lost, its guests start a few at a time, and even the last responds within its RTO."""
     run.watch(guests, nodes)
     with faults.power_cut(victim):
-        run.expect(ha.fenced(victim), within="6 min")
-        run.expect(ha.started(residents, on=nodes - {victim}), within="15 min")
-        run.expect(ha.answering(residents), within="20 min")
-    run.expect(ha.online(victim), within="15 min")
-    run.expect(ha.quorum_whole(), within="2 min")
+        run.expect(ha.fenced(victim))
+        run.expect(ha.started(residents, on=nodes - {victim}))
+        run.expect(ha.answering(residents))
+    run.expect(ha.online(victim))
+    run.expect(ha.quorum_whole())
 
     run.claim(recovery_in_turn(residents, victim), at_most=objectives.rto)

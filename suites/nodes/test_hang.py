@@ -20,13 +20,13 @@ def test_hang_of_one_node(victim, residents, nodes, guests, faults, run, objecti
     """A node that hangs is reset before its HA guests start elsewhere, and they respond again within their RTO."""
     run.watch(guests)
     with faults.hang(victim):
-        run.expect(ha.membership_lost(victim), within="1 min")
-        run.expect(life.recovered(residents, victim), within="8 min")
-        run.expect(ha.answering(residents), within="20 min")
-    run.expect(ha.online(victim), within="15 min")
-    run.expect(ha.quorum_whole(), within="2 min")
+        run.expect(ha.membership_lost(victim))
+        run.expect(life.recovered(residents, victim))
+        run.expect(ha.answering(residents))
+    run.expect(ha.online(victim))
+    run.expect(ha.quorum_whole())
     run.hold("20 s")
-    run.expect(ha.answering(guests), within="2 min")
+    run.expect(ha.answering(guests))
 
     run.claim(recovery_time(residents), at_most=objectives.rto)
     run.claim(half_alive(residents, victim), none=True)

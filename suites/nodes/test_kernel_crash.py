@@ -20,13 +20,13 @@ def test_kernel_crash_of_one_node(victim, residents, nodes, guests, faults, run,
     """When a node's kernel crashes, its HA guests respond within their RTO, and the node restarts if it is set to."""
     run.watch(guests)
     with faults.kernel_crash(victim):
-        run.expect(life.recovered(residents, victim), within="8 min")
-        run.expect(ha.answering(residents), within="20 min")
-        run.expect(life.restarted_as_set(victim), within="15 min")
-    run.expect(ha.online(victim), within="15 min")
-    run.expect(ha.quorum_whole(), within="2 min")
+        run.expect(life.recovered(residents, victim))
+        run.expect(ha.answering(residents))
+        run.expect(life.restarted_as_set(victim))
+    run.expect(ha.online(victim))
+    run.expect(ha.quorum_whole())
     run.hold("20 s")
-    run.expect(ha.answering(guests), within="2 min")
+    run.expect(ha.answering(guests))
 
     run.claim(recovery_time(residents), at_most=objectives.rto)
     run.claim(half_alive(residents, victim), none=True)

@@ -13,10 +13,9 @@ from pytest_pveha.judge import (
 )
 from pytest_pveha.observe import ha, upkeep
 from pytest_pveha.observe import nodes as node
+from pytest_pveha.terms.ha_timers import ROUND
 
-EMPTIED = 600
-"""Seconds in which all guests must have left the node, and in which they must have returned."""
-LEFT = 60
+LEFT = 6 * ROUND
 """Seconds in which HA must call the node online again (measured: 14)."""
 
 
@@ -27,19 +26,19 @@ def test_maintenance_on_and_off(victim, residents, homes, nodes, guests, faults,
     """A node in maintenance keeps its vote and is not fenced; HA moves its guests away, and back as its rules say."""
     run.watch(guests, nodes)
     with faults.maintenance(victim):
-        run.expect(ha.started(residents, on=nodes - {victim}), within="10 min")
-        run.expect(node.empty(victim), within="2 min")
-        run.expect(node.votes(victim), within="30 s")
+        run.expect(ha.started(residents, on=nodes - {victim}))
+        run.expect(node.empty(victim))
+        run.expect(node.votes(victim))
         run.hold("1 min")
-    run.expect(ha.online(victim), within="2 min")
-    run.expect(homes.returned(residents, victim), within="10 min")
-    run.expect(node.not_fenced(victim), within="1 min")
-    run.expect(ha.answering(guests), within="10 min")
+    run.expect(ha.online(victim))
+    run.expect(homes.returned(residents, victim))
+    run.expect(node.not_fenced(victim))
+    run.expect(ha.answering(guests))
     run.hold("20 s")
 
-    run.claim(time_away(residents, victim), at_most=EMPTIED)
+    run.claim(time_away(residents, victim), at_most=objectives.unset)
     run.claim(time_to_leave(victim), at_most=LEFT)
-    run.claim(time_home(homes.returning(residents, victim), victim), at_most=EMPTIED)
+    run.claim(time_home(homes.returning(residents, victim), victim), at_most=objectives.unset)
     run.claim(parted(homes), none=True)
     run.claim(downtime(residents), at_most=objectives.live)
     run.claim(write_stall(guests), at_most=objectives.write_stall)
@@ -58,17 +57,17 @@ def test_loss_while_another_node_is_off(victim, residents, nodes, guests, faults
     run.need_data_without(victim, resting)
     run.watch(guests, nodes)
     with faults.maintenance(resting):
-        run.expect(upkeep.emptied(resting), within="20 min")
+        run.expect(upkeep.emptied(resting))
         with faults.clean_power_off(resting):
-            run.expect(ha.membership_lost(resting), within="10 min")
+            run.expect(ha.shut_down(resting))
             with faults.power_cut(victim):
-                run.expect(ha.fenced(victim), within="6 min")
-                run.expect(ha.started(guests, on=nodes - away), within="6 min")
-                run.expect(ha.answering(guests), within="20 min")
-            run.expect(ha.online(victim), within="15 min")
-    run.expect(ha.all_online(nodes), within="15 min")
-    run.expect(ha.quorum_whole(), within="2 min")
-    run.expect(ha.answering(guests), within="10 min")
+                run.expect(ha.fenced(victim))
+                run.expect(ha.started(guests, on=nodes - away))
+                run.expect(ha.answering(guests))
+            run.expect(ha.online(victim))
+    run.expect(ha.all_online(nodes))
+    run.expect(ha.quorum_whole())
+    run.expect(ha.answering(guests))
 
     run.claim(downtime(guests), at_most=objectives.rto)
     run.claim(write_stall(guests), at_most=objectives.write_stall)

@@ -22,15 +22,15 @@ def test_physical_power_cut(victim, residents, nodes, guests, faults, run, objec
     """When a node and its BMC lose mains power, its HA guests respond again elsewhere within their RTO."""
     run.watch(guests, nodes)
     with faults.mains_cut(victim):
-        run.expect(ha.fenced(victim), within="5 min")
-        run.expect(ha.started(residents, on=nodes - {victim}), within="6 min")
-        run.expect(placement.by_the_rules(residents), within="1 min")
-        run.expect(placement.within_memory(nodes - {victim}), within="1 min")
-        run.expect(ha.answering(residents), within="20 min")
-    run.expect(ha.online(victim), within="15 min")
-    run.expect(ha.quorum_whole(), within="2 min")
+        run.expect(ha.fenced(victim))
+        run.expect(ha.started(residents, on=nodes - {victim}))
+        run.expect(placement.by_the_rules(residents))
+        run.expect(placement.within_memory(nodes - {victim}))
+        run.expect(ha.answering(residents))
+    run.expect(ha.online(victim))
+    run.expect(ha.quorum_whole())
     run.hold("20 s")
-    run.expect(ha.answering(guests), within="2 min")
+    run.expect(ha.answering(guests))
 
     run.claim(recovery_time(residents), at_most=objectives.rto)
     run.claim(downtime(residents), at_most=objectives.rto)

@@ -4,11 +4,8 @@ import pytest
 
 from pytest_pveha.judge import half_alive, reset_after, reset_after_last_feed
 from pytest_pveha.observe import ha, life
+from pytest_pveha.terms.ha_timers import WATCHDOG_CLIENT, WATCHDOG_RESETS
 
-KILLED = 10 + 2
-"""Seconds: the hardware timeout that watchdog-mux sets, and two for the reset (pve-ha-manager, watchdog-mux.c)."""
-STARVED = 60 + KILLED
-"""Seconds: the same after the minute for which the multiplexer waits for a silent client."""
 AS_THE_MULTIPLEXER = pytest.mark.repeats("test_killed_daemon_resets_its_node[{victim}-watchdog-mux]")
 
 
@@ -20,15 +17,15 @@ def test_killed_daemon_resets_its_node(victim, daemon, residents, nodes, guests,
     """A node whose watchdog multiplexer or LRM is killed is reset by its watchdog within 12 seconds."""
     run.watch(guests)
     with faults.daemon_killed(victim, daemon):
-        run.expect(life.silent(victim), within="3 min")
-        run.expect(life.reset(victim), within="15 min")
-        run.expect(life.recovered(residents, victim), within="10 min")
-        run.expect(ha.answering(residents), within="20 min")
-    run.expect(ha.online(victim), within="15 min")
-    run.expect(ha.quorum_whole(), within="2 min")
-    run.expect(ha.answering(guests), within="2 min")
+        run.expect(life.silent(victim))
+        run.expect(life.reset(victim))
+        run.expect(life.recovered(residents, victim))
+        run.expect(ha.answering(residents))
+    run.expect(ha.online(victim))
+    run.expect(ha.quorum_whole())
+    run.expect(ha.answering(guests))
 
-    run.claim(reset_after(victim), at_most=KILLED)
+    run.claim(reset_after(victim), at_most=WATCHDOG_RESETS)
     run.claim(half_alive(residents, victim), none=True)
 
 
@@ -40,13 +37,13 @@ def test_starved_lrm_resets_its_node(victim, residents, nodes, guests, faults, r
     """A node whose LRM hangs is reset by its watchdog within 72 seconds after the LRM last fed it."""
     run.watch(guests)
     with faults.daemon_frozen(victim, "pve-ha-lrm"):
-        run.expect(life.silent(victim), within="4 min")
-        run.expect(life.reset(victim), within="15 min")
-        run.expect(life.recovered(residents, victim), within="10 min")
-        run.expect(ha.answering(residents), within="20 min")
-    run.expect(ha.online(victim), within="15 min")
-    run.expect(ha.quorum_whole(), within="2 min")
-    run.expect(ha.answering(guests), within="2 min")
+        run.expect(life.silent(victim))
+        run.expect(life.reset(victim))
+        run.expect(life.recovered(residents, victim))
+        run.expect(ha.answering(residents))
+    run.expect(ha.online(victim))
+    run.expect(ha.quorum_whole())
+    run.expect(ha.answering(guests))
 
-    run.claim(reset_after_last_feed(victim), at_most=STARVED)
+    run.claim(reset_after_last_feed(victim), at_most=WATCHDOG_CLIENT + WATCHDOG_RESETS)
     run.claim(half_alive(residents, victim), none=True)

@@ -21,7 +21,7 @@ def test_bond_member_loss(victim, nodes, guests, faults, run):
     run.watch(guests, nodes)
     run.witness(nodes)
     run.one_by_one(members, lose)
-    run.expect(ha.quorum_whole(), within="1 min")
+    run.expect(ha.quorum_whole())
 
     run.claim(membership_changes(nodes), none=True)
     run.claim(quorum_losses(nodes), none=True)

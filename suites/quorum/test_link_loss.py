@@ -15,8 +15,8 @@ def test_loss_of_a_link_everywhere(link, nodes, guests, faults, run):
     run.witness(nodes)
     with faults.link_loss(nodes, link):
         run.hold("1 min")
-    run.expect(quorum.link_up(nodes, link), within="1 min")
-    run.expect(ha.quorum_whole(), within="1 min")
+    run.expect(quorum.link_up(nodes, link))
+    run.expect(ha.quorum_whole())
     run.hold("10 s")
 
     run.claim(membership_changes(nodes), none=True)
@@ -34,8 +34,8 @@ def test_loss_of_a_link_of_one_node(link, node, nodes, guests, faults, run):
     run.witness(nodes)
     with faults.link_loss(nodes.only(node), link):
         run.hold("30 s")
-    run.expect(quorum.link_up(nodes, link), within="1 min")
-    run.expect(ha.quorum_whole(), within="1 min")
+    run.expect(quorum.link_up(nodes, link))
+    run.expect(ha.quorum_whole())
     run.hold("10 s")
 
     run.claim(membership_changes(nodes), none=True)

@@ -12,13 +12,13 @@ def test_cluster_spares_the_quorum_device(nodes, guests, faults, run):
     """The cluster stays quorate without its quorum device, and counts its votes again when the device returns."""
     run.watch(guests, nodes)
     run.witness(nodes)
-    run.expect(quorum.device_votes(nodes), within="10 s")
+    run.expect(quorum.device_votes(nodes))
     with faults.qdevice_loss():
-        run.expect(quorum.device_gone(nodes), within="1 min")
-        run.expect(quorum.kept(nodes), within="10 s")
+        run.expect(quorum.device_gone(nodes))
+        run.expect(quorum.kept(nodes))
         run.hold("1 min")
-    run.expect(quorum.device_votes(nodes), within="1 min")
-    run.expect(ha.quorum_whole(), within="1 min")
+    run.expect(quorum.device_votes(nodes))
+    run.expect(ha.quorum_whole())
     run.hold("20 s")
 
     run.claim(quorum_losses(nodes), none=True)

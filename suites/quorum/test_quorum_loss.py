@@ -18,10 +18,7 @@ from pytest_pveha.judge import (
     write_slowdown,
 )
 from pytest_pveha.observe import ha, quorum, upkeep
-from pytest_pveha.scenario.objectives import WITHOUT_QUORUM
-
-GIVEN_UP = 60 + 10 + 2
-"""Seconds after the last feed: the timeouts of multiplexer and hardware, and two for the reset (watchdog-mux.c)."""
+from pytest_pveha.terms.ha_timers import WATCHDOG_CLIENT, WATCHDOG_RESETS
 
 
 @pytest.mark.destructive(blast="quorum, for some seconds", expected="1 min 30 s", breaks=("partition",))
@@ -32,9 +29,9 @@ def test_short_loss_of_quorum_resets_nobody(nodes, guests, ring, faults, run):
     run.watch(guests, nodes)
     run.witness(nodes)
     faults.blip_of_quorum(majority, lasting=duration)
-    run.expect(ha.quorum_whole(), within="1 min")
+    run.expect(ha.quorum_whole())
     run.hold("15 s")
-    run.expect(upkeep.ha_working(nodes), within="2 min")
+    run.expect(upkeep.ha_working(nodes))
 
     run.claim(quorum_losses(nodes), at_least=len(nodes))
     run.claim(both_quorate(majority, nodes - majority), at_most=ring.settles)
@@ -51,21 +48,21 @@ def test_long_loss_of_quorum_resets_the_site(nodes, guests, ring, faults, run, o
     run.watch(guests, nodes)
     run.witness(nodes)
     with faults.site_without_quorum(majority):
-        run.expect(quorum.lost(nodes), within="30 s")
-        run.expect(quorum.refuses_writes(nodes), within="10 s")
+        run.expect(quorum.lost(nodes))
+        run.expect(quorum.refuses_writes(nodes))
         run.hold_broken("40 s")
         run.expect(quorum.refuses_writes(nodes), within="5 s")
-        run.expect(quorum.reset(guarding), within="10 min")
-    run.expect(ha.all_online(nodes), within="15 min")
-    run.expect(ha.started(guests, on=nodes), within="10 min")
-    run.expect(ha.answering(guests), within="20 min")
-    run.expect(ha.quorum_whole(), within="2 min")
+        run.expect(quorum.reset(guarding))
+    run.expect(ha.all_online(nodes))
+    run.expect(ha.started(guests, on=nodes))
+    run.expect(ha.answering(guests))
+    run.expect(ha.quorum_whole())
     run.hold("30 s")
 
-    run.claim(starved_for(guarding), at_least=60)
-    run.claim(last_reset(guarding), at_most=ring.gives_up + GIVEN_UP)
-    run.claim(time_to_quorum(nodes), at_most=900)
-    run.claim(recovery_time(guests), at_most=WITHOUT_QUORUM)
+    run.claim(starved_for(guarding), at_least=WATCHDOG_CLIENT)
+    run.claim(last_reset(guarding), at_most=ring.gives_up + WATCHDOG_CLIENT + WATCHDOG_RESETS)
+    run.claim(time_to_quorum(nodes), at_most=objectives.unset)
+    run.claim(recovery_time(guests), at_most=objectives.unset)
     run.claim(downtime(guests), at_most=run.outage_limit(objectives.rto, without_quorum=True))
     run.claim(overlaps(guests, nodes), none=True)
     run.claim(lost_writes(guests), none=True)

@@ -31,11 +31,11 @@ def test_network_of_one_host(victim, network, ceph, guests, faults, run, objecti
     run.watch(guests)
     run.watch_ceph()
     with faults.ceph_network_cut(victim, network):
-        run.expect(ceph_state.all_down(osds), within="1 min")
+        run.expect(ceph_state.all_down(osds))
         run.hold("1 min")
-    run.expect(ceph_state.all_up(osds), within="10 min")
-    run.expect(ceph_state.clean(), within="30 min")
-    run.expect(ha.answering(guests), within="2 min")
+    run.expect(ceph_state.all_up(osds))
+    run.expect(ceph_state.clean())
+    run.expect(ha.answering(guests))
 
     run.claim(write_stall(spared), at_most=objectives.write_stall)
     run.claim(lost_writes(guests), at_most=0)

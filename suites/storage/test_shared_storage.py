@@ -27,14 +27,14 @@ def test_guests_outlast_a_silent_server(served, nodes, guests, faults, run, obje
     waiting = guests.with_disk_on(served)
     run.watch(guests, nodes)
     run.witness(nodes)
-    run.expect(storages.errors_read(waiting), within="30 s")
+    run.expect(storages.errors_read(waiting))
     with faults.storage_cut(served, lasting="30 s"):
         run.expect(storages.noticed(served, nodes), within="30 s")
         run.hold_broken("30 s")
     run.hold("1 min")
-    run.expect(storages.active(served, nodes), within="1 min")
-    run.expect(ha.answering(guests), within="2 min")
-    run.expect(storages.errors_read(waiting), within="30 s")
+    run.expect(storages.active(served, nodes))
+    run.expect(ha.answering(guests))
+    run.expect(storages.errors_read(waiting))
 
     run.claim(failed_requests(waiting), none=True)
     run.claim(lost_writes(waiting), none=True)
@@ -47,9 +47,9 @@ def test_guests_outlast_a_silent_server(served, nodes, guests, faults, run, obje
 
 def claim_unharmed(served, waiting, nodes, guests, run):
     """No request failed, no write is lost, and no guest or node was restarted."""
-    run.expect(storages.active(served, nodes), within="1 min")
-    run.expect(ha.answering(guests), within="2 min")
-    run.expect(storages.errors_read(waiting), within="30 s")
+    run.expect(storages.active(served, nodes))
+    run.expect(ha.answering(guests))
+    run.expect(storages.errors_read(waiting))
     run.claim(failed_reads(served), none=True)
     run.claim(failed_requests(waiting), none=True)
     run.claim(lost_writes(waiting), none=True)
@@ -64,11 +64,11 @@ def lose_each(links, node, served, nodes, guests, faults, run, objectives):
     def lose(link):
         with run.timed_reads(served, nodes), faults.storage_path_loss(served, link, node, lasting="30 s"):
             run.hold_broken("30 s")
-        run.expect(storages.paths_back(served), within="3 min")
+        run.expect(storages.paths_back(served))
 
     run.watch(guests, nodes)
     run.witness(nodes)
-    run.expect(storages.errors_read(waiting), within="30 s")
+    run.expect(storages.errors_read(waiting))
     run.one_by_one(links, lose)
 
     claim_unharmed(served, waiting, nodes, guests, run)
@@ -106,7 +106,7 @@ def test_controller_failover(served, nodes, guests, faults, run, objectives):
     waiting = guests.with_disk_on(served)
     run.watch(guests, nodes)
     run.witness(nodes)
-    run.expect(storages.errors_read(waiting), within="30 s")
+    run.expect(storages.errors_read(waiting))
     with run.timed_reads(served, nodes):
         with faults.storage_failover(served):
             run.hold("3 min")
@@ -128,11 +128,11 @@ def test_one_node_without_storage(served, nodes, guests, faults, run):
     waiting = guests.with_disk_on(served, node)
     run.watch(guests, nodes)
     run.witness(nodes)
-    run.expect(storages.errors_read(waiting), within="30 s")
+    run.expect(storages.errors_read(waiting))
     with run.timed_reads(served, nodes), faults.storage_cut(served, lasting="30 s", node=node):
         run.hold_broken("30 s")
         run.expect(storages.left_on(waiting, node), within="5 s")
-    run.expect(storages.paths_back(served), within="3 min")
+    run.expect(storages.paths_back(served))
 
     claim_unharmed(served, waiting, nodes, guests, run)
     run.claim(storage_stall(served, unaided=False), at_most=120)

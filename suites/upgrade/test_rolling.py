@@ -17,19 +17,19 @@ def test_rolling_reboot(nodes, guests, faults, run, objectives):
 
     def update(node):
         with faults.maintenance(node):
-            run.expect(upkeep.emptied(node), within="20 min")
+            run.expect(upkeep.emptied(node))
             with faults.clean_reboot(node):
-                run.expect(upkeep.rebooted(node, run.before), within="15 min")
-        run.expect(ha.online(node), within="5 min")
+                run.expect(upkeep.rebooted(node, run.before))
+        run.expect(ha.online(node))
         run.hold("30 s")
-        run.expect(upkeep.settled(guests, run.before), within="15 min")
-        run.expect(ha.answering(guests), within="10 min")
+        run.expect(upkeep.settled(guests, run.before))
+        run.expect(ha.answering(guests))
 
     run.watch(guests, nodes)
     run.in_turn(nodes, update)
     run.hold("20 s")
-    run.expect(ha.quorum_whole(), within="2 min")
-    run.expect(upkeep.same_version(nodes), within="1 min")
+    run.expect(ha.quorum_whole())
+    run.expect(upkeep.same_version(nodes))
 
     run.claim(downtime(guests), at_most=objectives.live)
     run.claim(write_stall(guests), at_most=objectives.write_stall)
@@ -43,17 +43,17 @@ def test_rolling_restart_of_ha(nodes, guests, faults, run, objectives):
 
     def update(node):
         with faults.service_restarted(node, "pve-ha-lrm"):
-            run.expect(upkeep.ha_working(nodes), within="3 min")
-            run.expect(upkeep.home(guests, run.before), within="3 min")
+            run.expect(upkeep.ha_working(nodes))
+            run.expect(upkeep.home(guests, run.before))
         with faults.service_restarted(node, "pve-ha-crm"):
-            run.expect(upkeep.ha_working(nodes), within="5 min")
-            run.expect(upkeep.home(guests, run.before), within="3 min")
+            run.expect(upkeep.ha_working(nodes))
+            run.expect(upkeep.home(guests, run.before))
 
     run.watch(guests, nodes)
     run.in_turn(nodes, update)
     run.hold("20 s")
-    run.expect(ha.quorum_whole(), within="2 min")
-    run.expect(upkeep.same_version(nodes), within="1 min")
+    run.expect(ha.quorum_whole())
+    run.expect(upkeep.same_version(nodes))
 
     run.claim(downtime(guests), at_most=5)
     run.claim(write_stall(guests), at_most=objectives.write_stall)

@@ -39,7 +39,7 @@ def after(boots: list[tuple[int, int]], *, expected: int = 5) -> Scenario:
         pytest.param(after([(1060, 1270)] * 2 + [(100, 310)] * 3), 300, id="resets of earlier tests"),
         pytest.param(after([(1060, 1270)] * 4, expected=9), 300, id="the quorum device keeps one node quorate"),
         pytest.param(after([(1060, 1270), (1062, 1265), (1065, 1280)]), 520, id="a majority"),
-        pytest.param(after([(1060, 2500)] * 5), 1200, id="a very slow boot"),
+        pytest.param(after([(1060, 2500)] * 5), 1740, id="a very slow boot"),
     ],
 )
 def test_the_boot_counts_only_without_quorum(run: Scenario, limit: float) -> None:

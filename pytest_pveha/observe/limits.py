@@ -1,0 +1,33 @@
+"""The time limits of conditions that depend on the site. Method: docs/explanation/method.md, "Time limits"."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from pytest_pveha.handles.node import Node
+from pytest_pveha.observe.boots import boot_time
+from pytest_pveha.observe.condition import Limit
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.terms import ha_timers
+
+ASKING = 60.0
+"""Seconds for reading something that is already so, or isn't. They only allow for requests that fail."""
+
+
+def after_membership(seconds: float) -> Limit:
+    """Return the limit of something that takes that long once corosync has a new membership, by the site's token."""
+    return lambda observer: observer.incident.settles + seconds
+
+
+HA_ACTS = after_membership(ha_timers.RECOVERED)
+"""The limit of anything that HA does by its timers."""
+
+
+def after_boot(nodes: Iterable[Node], seconds: float) -> Limit:
+    """Return the limit of something that takes that long beside a boot of the slowest of these nodes."""
+    names = [node.name for node in nodes]
+
+    def limit(observer: Observer) -> float:
+        return max((boot_time(observer, name).allowance for name in names), default=0.0) + seconds
+
+    return limit
