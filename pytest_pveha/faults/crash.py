@@ -20,7 +20,8 @@ from pytest_pveha.faults.resets import (
     check_reset,
     mark,
     reset_by_others,
-    reset_lost_node,
+    reset_node,
+    reset_silent_node,
     takes_sysrq,
 )
 from pytest_pveha.faults.verbs import Broken, Faults, verb
@@ -131,8 +132,12 @@ class KernelCrash(Fault):
         )
 
     def heal(self, observer: Observer) -> None:
-        if _is_dark(observer, self.node):
-            reset_lost_node(observer, self.node, self.tag, at_once=not self.returns)
+        if not _is_dark(observer, self.node):
+            return
+        if self.returns:
+            reset_silent_node(observer, self.node, self.tag)
+        else:
+            reset_node(observer, self.node, self.tag, f"nothing restarts {self.node} after a kernel panic")
 
     def healed(self, observer: Observer) -> Answer:
         return _answers_us(observer, self.node)
@@ -209,9 +214,9 @@ class DaemonKilled(Fault):
     def heal(self, observer: Observer) -> None:
         node = _ours(observer, self.node)
         if _is_dark(observer, self.node):
-            reset_lost_node(observer, self.node, self.tag, at_once=False)
+            reset_silent_node(observer, self.node, self.tag)
         elif observer.boot_id(node) == self.boot_id and not node.units.active(self.unit, _read(observer)):
-            reset_lost_node(observer, self.node, self.tag, at_once=True)
+            reset_node(observer, self.node, self.tag, f"{self.node} still ran without {self.unit}")
 
     def healed(self, observer: Observer) -> Answer:
         node = _ours(observer, self.node)
@@ -294,7 +299,7 @@ class DaemonsFrozen(Fault):
     def heal(self, observer: Observer) -> None:
         node = _ours(observer, self.node)
         if _is_dark(observer, self.node):
-            reset_lost_node(observer, self.node, self.tag, at_once=False)
+            reset_silent_node(observer, self.node, self.tag)
         elif watchdog.stopped(node, _read(observer)) & set(self.pids):
             node.act(_read(observer), *self._signal("CONT"))
             mark(observer, f"continued/{self.node}")
@@ -390,7 +395,7 @@ def reset_given_up(observer: Observer, name: str, tag: str) -> None:
     if since is None:
         mark(observer, f"given_up/{name}")
     elif observer.site.clock.now().mono >= since + GIVES_UP * SECOND:
-        reset_lost_node(observer, name, tag, at_once=True)
+        reset_node(observer, name, tag, f"{name} still ran without {MUX}")
 
 
 def on_guard(observer: Observer, name: str) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterable
+from collections.abc import Hashable, Iterable
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import asdict, astuple, dataclass, field, replace
 from enum import IntEnum
@@ -330,6 +330,14 @@ class Fault(ABC):
     @abstractmethod
     def healed(self, observer: Observer) -> Answer:
         """Whether the fault is undone, as seen on the site."""
+
+    def healing_marks(self, observer: Observer) -> Iterable[Hashable]:
+        """Return how far the work has come that the undo waits for. Healing goes on while there are new marks."""
+        return ()
+
+    def heal_stalled(self, observer: Observer) -> None:
+        """Do what only stalled work justifies. Called after ``heal`` once there has been no new mark for long."""
+        return
 
 
 def params(fault: Fault) -> dict[str, Any]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Hashable, Iterable
 from dataclasses import dataclass
 
 from pytest_pveha.clock import READ, SECOND
@@ -21,6 +21,7 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.ha import HaRefusals
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.progress import migrations
 from pytest_pveha.observe.reachable import answering
 from pytest_pveha.terms.guest_id import GuestId
 
@@ -87,6 +88,9 @@ class GuestKilled(Fault):
 
     def heal(self, observer: Observer) -> None:
         _ask_to_run(observer, self.sid)
+
+    def healing_marks(self, observer: Observer) -> Iterable[Hashable]:
+        return migrations(observer)
 
     def healed(self, observer: Observer) -> Answer:
         """Whether the guest runs where HA has it, and answers as before."""
@@ -182,6 +186,9 @@ class GuestMoved(Fault):
             ask(self.sid, self.home, observer.site.clock.deadline(READ))
         else:
             _ask_to_run(observer, self.sid)
+
+    def healing_marks(self, observer: Observer) -> Iterable[Hashable]:
+        return migrations(observer)
 
     def healed(self, observer: Observer) -> Answer:
         """Whether the guest is at home, and still there after the master has taken all queued requests."""
@@ -327,7 +334,8 @@ def _ask_to_run(observer: Observer, sid: str) -> None:
     wanted = {"error": "disabled", "stopped": "started"}.get(row.state) if row is not None else None
     if row is not None and row.state == "started" and _waited(observer) > HA_TAKES:
         running = sid in observer.processes(_node(observer, row.node)).ages
-        wanted = None if running else "stopped"  # HA believes that it runs: stop it first, then start it
+        starting = any(task.id == GuestId.of(sid).number for task in observer.site.cluster.running_tasks())
+        wanted = None if running or starting else "stopped"  # HA believes that it runs: stop it first, then start it
     if wanted is not None:
         was = {"disabled": "was in error", "started": "was stopped", "stopped": "had no process"}[wanted]
         request(observer, sid, wanted)

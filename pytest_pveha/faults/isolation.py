@@ -21,14 +21,12 @@ from pytest_pveha.handles.units import gone_from_boots, only_while_armed
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.observe import life
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
+from pytest_pveha.observe.boots import boot_time
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.terms.finding import carrying, define
 
 RESET = 100.0
 """Seconds in which a watchdog resets a node without quorum: it takes up to 70, and HA fences the node after 120."""
-
-BOOTS = "15 min"
-"""Time that the slowest servers need to boot."""
 
 RETURNS = "1 min"
 """Time to watch after the heal. The node rejoins at once, but tests rely on a boot's time for their measures."""
@@ -169,7 +167,7 @@ def _isolated(run: FaultScenario, victim: Node, at_most: float) -> Iterator[None
         try:
             yield
             if outside.went_down:
-                run.expect(life.reset(victim), within=BOOTS)
+                run.expect(life.reset(victim), within=f"{boot_time(observer, victim.name).allowance:.0f} s")
         finally:
             observer.remove_listener(outside)
     run.hold(RETURNS)

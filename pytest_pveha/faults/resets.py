@@ -15,8 +15,10 @@ from pytest_pveha.errors import PreflightRefused, ProtocolError, SiteError, Unre
 from pytest_pveha.faults.fault import DeadMan, Undo
 from pytest_pveha.faults.repairs import note_repair
 from pytest_pveha.faults.safety.dead_man import ACT, acted, kept_of
+from pytest_pveha.handles.bmc import Bmc
 from pytest_pveha.handles.node import UPTIME, Node
 from pytest_pveha.handles.shell import ShellLine, all_of, each_of, into, one_of, quote
+from pytest_pveha.observe.boots import boot_time
 from pytest_pveha.observe.identity import own_bmc
 from pytest_pveha.observe.life import answers
 from pytest_pveha.observe.observer import Observer
@@ -26,12 +28,6 @@ MEMBERS = "/etc/pve/.members"
 
 BMC = 20.0
 """Seconds a BMC may take for one answer."""
-
-BOOT = 300.0
-"""Seconds that a node may be silent before we reset it. One that restarts by itself is back by then."""
-
-AGAIN = 600.0
-"""Seconds between two resets: the slowest servers need nearly ten minutes to boot."""
 
 TRIES = 3
 """How often a dead-man asks the BMC or PDU."""
@@ -69,8 +65,9 @@ def reset_by_others(observer: Observer, name: str, kept: str) -> DeadMan:
     else:
         return DeadMan.on_every()
     # pmxcfs lists the members (seen on PVE 9.2: "n1": { "id": 1, "online": 1, "ip": …); without quorum do nothing
+    boot = boot_time(observer, name).allowance
     script = (
-        all_of(quote("test", "-e", _mark(kept)), quote("sleep", f"{AGAIN:.0f}")),  # reset before: may be booting
+        all_of(quote("test", "-e", _mark(kept)), quote("sleep", f"{boot:.0f}")),  # reset before: may be booting
         one_of(quote("grep", "-q", '"quorate": 1', MEMBERS), quote("exit", "0")),
         all_of(quote("grep", "-q", f'"{name}": {{ "id": [0-9]*, "online": 1', MEMBERS), quote("exit", "0")),
         all_of(reset, into(quote(*UPTIME), _mark(kept))),
@@ -117,24 +114,60 @@ def takes_sysrq(observer: Observer, node: Node) -> bool:
     return True
 
 
-def reset_lost_node(observer: Observer, name: str, tag: str, *, at_once: bool) -> None:
-    """Reset a node that has been silent for too long. Does nothing while the node may be booting.
+def reset_silent_node(observer: Observer, name: str, tag: str) -> None:
+    """Reset a node that should restart by itself, but only when no boot explains its silence any more.
+
+    A node that the cluster still hears isn't reset: our own way to it is broken.
+    """
+    bmc = observer.site.nodes[name].bmc
+    membership = observer.look().membership
+    if membership is not None and membership.online.get(name):
+        return
+    if bmc is not None and _stays_off(observer, bmc):
+        reset_node(observer, name, tag, f"{name} was switched off")
+        return
+    silent = observer.began(f"answering/{name}")
+    logged = None if bmc is None else _last_logged(observer, name, bmc)
+    if silent is None or _booting(observer, name, silent) or _booting(observer, name, logged):
+        return
+    minutes = (observer.site.clock.now().mono - silent) // (60 * SECOND)
+    reset_node(observer, name, tag, f"{name} didn't respond for {minutes} min")
+
+
+def _stays_off(observer: Observer, bmc: Bmc) -> bool:
+    """Whether the chassis is off for longer than a power cycle takes."""
+    clock = observer.site.clock
+    if bmc.fresh_power_state(clock.deadline(BMC)).on:
+        return False
+    clock.sleep(OFF)
+    return not bmc.fresh_power_state(clock.deadline(BMC)).on
+
+
+def _last_logged(observer: Observer, name: str, bmc: Bmc) -> int | None:
+    """Return by when (mono ns) the BMC logged a new event of power or watchdog; None if none was seen to appear."""
+    clock, what = observer.site.clock, f"bmc_last_event/{name}"
+    asked = clock.now()
+    with suppress(SiteError):
+        numbers = [entry.number for entry in bmc.sel(clock.deadline(BMC)) if entry.event != "other"]
+        observer.note(what, numbers[-1] if numbers else "none", asked, clock.now(), "bmc")
+    change = observer.change(what)
+    return None if change is None else change[1]
+
+
+def reset_node(observer: Observer, name: str, tag: str, why: str) -> None:
+    """Reset the node now, unless it may still be booting after a reset by us or by another node.
 
     Args:
         tag: the tag of its fault.
-        at_once: don't wait for the node to restart by itself.
+        why: what was seen, for the report.
     """
-    clock = observer.site.clock
-    sent, dark = observer.began(f"reset_sent/{name}"), observer.began(f"answering/{name}")
-    if _booting(observer, sent):
+    if _booting(observer, name, observer.began(f"reset_sent/{name}")):
         return
-    if not at_once and (dark is None or clock.now().mono - dark < BOOT * SECOND):
-        return
-    if _booting(observer, _last_reset(observer, name, kept_of(tag))):
+    if _booting(observer, name, _last_reset(observer, name, kept_of(tag))):
         return
     done = _reset(observer, observer.site.nodes[name], tag)
     mark(observer, f"reset_sent/{name}")
-    note_repair(observer, f"{name} didn't restart by itself, so {done}")
+    note_repair(observer, f"{why}, so {done}")
     _mark_reset(observer, name, kept_of(tag))
 
 
@@ -185,9 +218,9 @@ def mark(observer: Observer, what: str) -> None:
     observer.note(what, str(now.mono), now, now, "us")
 
 
-def _booting(observer: Observer, reset: int | None) -> bool:
-    """Whether a node that was reset at that moment (mono ns) may still be booting."""
-    return reset is not None and observer.site.clock.now().mono - reset < AGAIN * SECOND
+def _booting(observer: Observer, name: str, reset: int | None) -> bool:
+    """Whether the node may still be booting if it was reset at that moment (mono ns)."""
+    return reset is not None and observer.site.clock.now().mono - reset < boot_time(observer, name).allowance * SECOND
 
 
 def _mark(kept: str) -> str:

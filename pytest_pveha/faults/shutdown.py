@@ -6,6 +6,7 @@ The API tells the node, which acts two seconds later (POST /nodes/{node}/status,
 
 from __future__ import annotations
 
+from collections.abc import Hashable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -16,21 +17,16 @@ from pytest_pveha.faults.ha_requests import request
 from pytest_pveha.faults.news import BOOTS, POWER_LOST, News
 from pytest_pveha.faults.power import LINGERING, PowerCut
 from pytest_pveha.faults.repairs import note_repair
-from pytest_pveha.faults.resets import BMC, BOOT
+from pytest_pveha.faults.resets import BMC
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
 from pytest_pveha.handles import system
+from pytest_pveha.handles.cluster import Manager
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.answer import Answer, no, yes
+from pytest_pveha.observe.boots import boot_time
 from pytest_pveha.observe.observer import Observer
-
-HELD_UP = 300.0
-"""Seconds after which healing stops a service that still keeps a node from going down."""
-
-_ASKED = "got shutdown request with shutdown policy"
-"""The LRM's log line when a shutdown begins (pve-ha-manager 5.2, LRM.pm)."""
-
-_LOOK_BACK = 7200.0
-"""Seconds of the log to search for it: ``pveha heal`` may come much later."""
+from pytest_pveha.observe.progress import STALLED, migrations
+from pytest_pveha.terms.tasks import MIGRATIONS
 
 IN_SERVICE = frozenset({"online", "maintenance"})
 """HA's states of a node that is up. One that was emptied first is in maintenance before and after."""
@@ -77,6 +73,12 @@ class CleanReboot(Fault):
         return _going_down(observer, self.node, self.boot_id)
 
     def heal(self, observer: Observer) -> None:
+        """Do nothing: a shutdown can't be cancelled."""
+
+    def healing_marks(self, observer: Observer) -> Iterable[Hashable]:
+        return migrations(observer)
+
+    def heal_stalled(self, observer: Observer) -> None:
         _let_go(observer, self.node)
 
     def healed(self, observer: Observer) -> Answer:
@@ -129,6 +131,11 @@ class CleanPowerOff(Fault):
     def heal(self, observer: Observer) -> None:
         # changes nothing while the chassis is still on; the session repeats it until the node is back
         PowerCut(self.node).heal(observer)
+
+    def healing_marks(self, observer: Observer) -> Iterable[Hashable]:
+        return migrations(observer)
+
+    def heal_stalled(self, observer: Observer) -> None:
         _let_go(observer, self.node)
 
     def healed(self, observer: Observer) -> Answer:
@@ -173,25 +180,29 @@ def _going_down(observer: Observer, name: str, boot_id: str) -> Answer:
 
 
 def _let_go(observer: Observer, name: str) -> None:
-    """Ask HA to stop services that have kept the node from going down for five minutes. ``heal_site`` starts them.
+    """Ask HA to stop services that keep the node from going down. ``heal_site`` starts them again.
 
-    A shutdown can't be cancelled, and waits for ever for a guest that can't leave.
+    A shutdown can't be cancelled, and waits for ever for a guest that can't leave. While one long migration runs,
+    this does nothing: it may advance unseen, and the node would wait for it anyway.
     """
     view = observer.look()
     if view.manager is None or view.membership is None or not view.membership.online.get(name):
         return
     node = observer.site.nodes[name]
-    holding = sorted(sid for sid, row in view.manager.services.items() if row.node == name and row.state in _HOLDING)
+    holding = _holding(view.manager, name)
     if not holding or system.state(node) != system.STOPPING:
         return
-    now = observer.site.clock.now().utc / SECOND + node.clock_offset().offset
-    lines = node.journal(now - _LOOK_BACK, ("pve-ha-lrm",))
-    asked = [line.at for line in lines if _ASKED in line.text]
-    if not asked or now - asked[-1] < HELD_UP:
+    now = observer.site.clock.now().utc / SECOND
+    tasks = [task for task in observer.site.cluster.recent_tasks(now) if task.node == name and task.took is None]
+    if any(task.type in MIGRATIONS and now - task.began > STALLED for task in tasks):
         return
     for sid in holding:
         request(observer, sid, "stopped")
         note_repair(observer, f"{sid} keeps {name} from going down, so HA is asked to stop it")
+
+
+def _holding(manager: Manager, name: str) -> list[str]:
+    return sorted(sid for sid, row in manager.services.items() if row.node == name and row.state in _HOLDING)
 
 
 def _back(observer: Observer, name: str) -> Answer:
@@ -213,7 +224,8 @@ def _up(observer: Observer, name: str) -> Answer:
     if not view.membership.online.get(name):
         return no(f"{name} is no member{_switched_off(observer, name)}")
     if system.state(observer.site.nodes[name]) == system.STOPPING:
-        return no(f"{name} is still going down")
+        left = ", ".join(_holding(view.manager, name))
+        return no(f"{name} is still going down" + f", and waits for {left} to migrate or stop" * bool(left))
     state = view.manager.nodes.get(name)
     if state not in IN_SERVICE:
         return no(f"HA calls {name} {state}")
@@ -229,7 +241,7 @@ def _up(observer: Observer, name: str) -> Answer:
 def _switched_off(observer: Observer, name: str) -> str:
     """Return the end of a sentence if the node should be back by now, and its BMC says that it is off."""
     clock, bmc, left = observer.site.clock, observer.site.nodes[name].bmc, observer.began(f"membership/{name}")
-    if bmc is not None and left is not None and clock.now().mono - left > BOOT * SECOND:
+    if bmc is not None and left is not None and clock.now().mono - left > boot_time(observer, name).allowance * SECOND:
         with suppress(SiteError):
             if not bmc.power_state(clock.deadline(BMC)).on:
                 return ", and its BMC says that it is switched off"

@@ -261,6 +261,8 @@ class Work:
             new = set(self._progress(self._observer)) - self._seen
         except SiteError:
             return False
+        if new and self._seen:  # at the first look every mark is new
+            self._observer.advanced = now
         self._seen |= new
         self.advanced = now if new else self.advanced
         return bool(new)

@@ -95,6 +95,10 @@ class Observer:
         self.tested = tested
         self.looked = 0
         """When the last look was over (mono ns)."""
+        self.advanced = 0
+        """When a wait last saw its work progress (mono ns)."""
+        self.keep_lease: Callable[[], object] = lambda: None
+        """Called often during waits, which may last longer than the cluster's lease."""
         self.waited = 0
         """Nanoseconds in which the run waited for the site."""
         self.watched = 0
@@ -218,6 +222,7 @@ class Observer:
 
     def keep_looking(self) -> None:
         """Look, if the last look was long ago. Does nothing when a listener calls it."""
+        self.keep_lease()
         if not self._listening and self.site.clock.now().mono - self.looked >= UNSEEN:
             self.look()
 

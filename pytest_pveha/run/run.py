@@ -187,6 +187,7 @@ class Run:
         self._register = HealRegister(self.declared, self._runs, journal, self._dead_men, self.stop_asked)
         contact = Contact(Desk(self.id), self._terminal, self.stop_asked, self._register.keep_question)
         self.observer = Observer(self.site, journal.write, self.tell, contact=contact, tested=plan.history.ended)
+        self.observer.keep_lease = self._hold.lost
         self.tell("looking at the site", "")
         self._shared = Pass(self.clock)
         with self._shared.open():

@@ -262,6 +262,17 @@ class DeadMen:
                 raise _LacksProgram(node.name) from None
             raise
 
+    def postpone(self, fault: str, armed: Armed) -> None:
+        """Let the fault's timers begin anew.
+
+        Raises:
+            SiteError: one of them may still act at its old time.
+        """
+        if lost := sorted(self._site.cluster.shunned.intersection(armed.nodes)):
+            raise SiteError(f"{', '.join(lost)} may be down, so the dead-men of {fault} keep their time")
+        for name in armed.nodes:
+            self._site.nodes[name].units.restart(f"{self.tag(fault)}.timer", self._deadline())
+
     def disarm(self, fault: str, nodes: tuple[str, ...] | None = None) -> list[Fired]:
         """Disarm the fault's dead-men on all nodes that answer. Return those that had acted.
 

@@ -151,6 +151,12 @@ class Sentinel:
         """Start watching a fault that may last that many seconds."""
         self._standing.append(StandingFault(name, reach, self.site.clock.now().mono + round(at_most * SECOND)))
 
+    def prolong(self, name: str, until: int) -> None:
+        """Let an active fault last until that moment (mono ns)."""
+        for fault in self._standing:
+            if fault.name == name:
+                fault.until = until
+
     def end(self, name: str) -> None:
         """Note that a fault was healed. While others are active, what it took may still be returning."""
         for fault in self._standing:

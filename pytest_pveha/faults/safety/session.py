@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import dataclass
 from typing import Any, Protocol
 
-from pytest_pveha.clock import Deadline
+from pytest_pveha.clock import SECOND, Deadline
 from pytest_pveha.errors import (
     CantTell,
     DeadManFired,
@@ -25,9 +26,10 @@ from pytest_pveha.faults.repairs import note_repair
 from pytest_pveha.faults.safety.dead_man import GRACE, Armed, DeadMen, Fired
 from pytest_pveha.faults.safety.sentinel import Sentinel
 from pytest_pveha.observe.answer import cant_tell
-from pytest_pveha.observe.boots import learn_boot_times
+from pytest_pveha.observe.boots import boot_time, learn_boot_times
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer, View
+from pytest_pveha.observe.progress import STALLED
 from pytest_pveha.observe.reachable import answering
 from pytest_pveha.record.journal import Write
 from pytest_pveha.record.kinds import (
@@ -49,9 +51,11 @@ HEAL_WITHIN = 60.0
 """Seconds after which a fault that isn't seen healed is healed again."""
 
 HEAL_PATIENCE = 900.0
-"""Seconds after which healing is given up: a node that reset itself may need ten minutes to boot. An operator has the
+"""Seconds without progress after which healing is given up, unless a node may still be booting. An operator has the
 time that the inventory gives them."""
 
+POSTPONE = 300 * SECOND
+"""Least time between two postponements of a fault's end. So a shorter fault always ends as declared."""
 
 CHASE = 60.0
 """Seconds between two tries to disarm dead-men on nodes that didn't answer when their fault was healed."""
@@ -70,6 +74,16 @@ class Register(Protocol):
         """Return why the campaign must end now; None if it may go on."""
 
 
+@dataclass(slots=True)
+class _Term:
+    """How long an active fault may last."""
+
+    armed: Armed
+    at_most: float
+    since: int
+    """When its dead-men's timers began (mono ns)."""
+
+
 class Session:
     """The faults of one test, which may be nested."""
 
@@ -79,6 +93,7 @@ class Session:
         self._dead_men = dead_men
         self._sentinel = Sentinel(observer.site, register.stop_asked)
         self._next: Deadline | None = None
+        self._terms: dict[str, _Term] = {}
         self.unhealed: list[str] = []
         """Faults that weren't seen healed. They make the site dirty, however it looks."""
         self.touched = False
@@ -107,7 +122,8 @@ class Session:
         """Inject the fault, and heal it at the end of the ``with``, whatever happened in it.
 
         Args:
-            at_most: seconds that the fault may last; ``grace`` seconds later the nodes undo it themselves.
+            at_most: seconds that the fault may last; ``grace`` seconds later the nodes undo it themselves. They begin
+                anew while the test waits for work that progresses.
             trial: this is a short trial before the fault that the test is about.
             unattended: every node must undo it by itself while the ``with`` is open.
 
@@ -141,6 +157,8 @@ class Session:
             armed = _arm(fault, name, plan, observer, dead_men, at_most + grace)
             FaultArm(name, armed.nodes, armed.seconds, armed.outlives_reboot).write_to(observer.write)
             _tell_how_few(fault, name, observer, armed)
+            if not trial and not fault.reach.act.undone_by:
+                self._terms[name] = _Term(armed, at_most, observer.site.clock.now().mono)
             # a look may take ten seconds: a trial that it makes longer is over right after it
             if not fault.is_background:
                 self._sentinel.begin(name, fault.reach, at_most + grace if trial else at_most)
@@ -154,6 +172,7 @@ class Session:
             raise
         finally:
             observer.remove_listener(self._look)
+            self._terms.pop(name, None)
             try:
                 if armed is not None:
                     fired = heal(fault, name, observer, dead_men)
@@ -186,11 +205,22 @@ class Session:
 
     def _look(self, view: View) -> None:
         if self._sentinel.standing:
+            self._postpone()
             self._sentinel(view)
             self._observer.site.cluster.shun("broken", self._sentinel.lost)
         if self._dead_men.astray and view.membership is not None and (self._next is None or self._next.expired()):
             self._next = self._observer.site.clock.deadline(CHASE)
             self._chase(name for name, online in view.membership.online.items() if online)
+
+    def _postpone(self) -> None:
+        """Give each active fault its whole time again if work has progressed. A dead run postpones nothing."""
+        now = self._observer.site.clock.now().mono
+        for name, term in self._terms.items():
+            if self._observer.advanced > term.since and now - term.since >= POSTPONE:
+                term.since = now
+                with suppress(SiteError):  # then the fault ends as declared, before its dead-men act
+                    self._dead_men.postpone(name, term.armed)
+                    self._sentinel.prolong(name, now + round(term.at_most * SECOND))
 
     def _chase(self, nodes: Iterable[str]) -> None:
         """Disarm dead-men of healed faults on nodes that are back. Record those that had acted."""
@@ -266,6 +296,38 @@ def tell_fired(write: Write, name: str, fired: Iterable[Fired]) -> None:
         FaultFired(name, [dead_man.node], dead_man.low, dead_man.high).write_to(write)
 
 
+class _Patience:
+    """Tells how long healing a fault goes on: while its work progresses, and then until its nodes can have booted."""
+
+    def __init__(self, fault: Fault, observer: Observer) -> None:
+        self._fault, self._observer = fault, observer
+        boot = max((boot_time(observer, name).allowance for name in fault.reach.nodes), default=0.0)
+        boots = 2 if fault.may_reset and fault.danger == Danger.POWER else 1  # its own, and one after our reset
+        self._seconds = max(HEAL_PATIENCE, STALLED + boots * boot)
+        self._marks: set[Hashable] = set()
+        self._advanced = observer.site.clock.now().mono
+        self.stalled = False
+        """Whether the last look showed that the work has stalled. A look that failed shows nothing."""
+
+    def look(self) -> None:
+        """Ask how far the work has come."""
+        self.stalled = False
+        with suppress(SiteError):
+            if new := set(self._fault.healing_marks(self._observer)) - self._marks:
+                self._marks |= new
+                self._advanced = self._observer.site.clock.now().mono
+            self.stalled = self._idle >= STALLED
+
+    @property
+    def is_over(self) -> bool:
+        """Whether to give up."""
+        return self._idle >= self._seconds
+
+    @property
+    def _idle(self) -> float:
+        return (self._observer.site.clock.now().mono - self._advanced) / SECOND
+
+
 def heal(fault: Fault, name: str, observer: Observer, dead_men: DeadMen) -> list[Fired]:
     """Heal the fault until that is seen, and disarm its dead-men. Return those that may have acted before.
 
@@ -278,11 +340,13 @@ def heal(fault: Fault, name: str, observer: Observer, dead_men: DeadMen) -> list
     clock = observer.site.clock
     with clock.shielded(), observer.undeterred():
         FaultHeal(name).write_to(observer.write)
-        patience, repeated = clock.deadline(HEAL_PATIENCE), False
+        patience, repeated = _Patience(fault, observer), False
         while True:
             last = ""
             try:
                 fault.heal(observer)
+                if patience.stalled:
+                    fault.heal_stalled(observer)
             except Unnamed as error:  # trying again doesn't help
                 last = str(error)
                 break
@@ -292,7 +356,8 @@ def heal(fault: Fault, name: str, observer: Observer, dead_men: DeadMen) -> list
                 met = wait_until(Condition(f"{name} healed", fault.healed), HEAL_WITHIN, observer, every=2)
             except (NotMet, WaitTimeout) as error:
                 last = last or str(error)
-                if patience.expired() and observer.questions.over():
+                patience.look()
+                if patience.is_over and observer.questions.over():
                     break
                 repeated = True
                 continue

@@ -10,18 +10,18 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 import pytest
-from fake_site import EPOCH, NOW, ManualClock, fake_node, fake_observer, manager, methods, printed, state
+from fake_site import EPOCH, NOW, ManualClock, fake_node, fake_observer, manager, membership, methods, printed, state
 
 from pytest_pveha.clock import SECOND, Decided
 from pytest_pveha.errors import PreflightRefused, ProtocolError, Unreachable
 from pytest_pveha.faults import resets as crash_resets
 from pytest_pveha.faults.crash import DaemonKilled, DaemonsFrozen, KernelCrash
 from pytest_pveha.faults.fault import Fault
-from pytest_pveha.faults.resets import AGAIN, BOOT
-from pytest_pveha.handles.cluster import Lrm, Manager
+from pytest_pveha.handles.cluster import Lrm, Manager, Membership
 from pytest_pveha.handles.node import BmcIdentity, Node, uptime_of
+from pytest_pveha.observe.boots import SLOWEST, BootTime
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.wire.bmc import NodeCommands, PowerReading
+from pytest_pveha.wire.bmc import NodeCommands, PowerReading, SelEntry
 from pytest_pveha.wire.ssh import CommandResult
 
 IDENTITY = "journalctl -b -o cat --no-pager -u watchdog-mux"
@@ -34,6 +34,7 @@ class Bmc:
     on: bool = True
     mac: str = "02:00:00:00:00:01"
     told: list[str] = field(default_factory=list)
+    log: list[SelEntry] = field(default_factory=list)
     reset: ClassVar[tuple[tuple[str, ...], ...]] = ()
 
     def handle(self) -> dict[str, Any]:
@@ -44,6 +45,7 @@ class Bmc:
             power_state=reading,
             fresh_power_state=reading,
             set_power=lambda command: self.told.append(command),
+            sel=lambda: tuple(self.log),
             identity={"mac": self.mac},
             from_a_node=NodeCommands((), self.reset, (), (), (), ""),
         )
@@ -110,6 +112,8 @@ class Field:
 
     clock: ManualClock = field(default_factory=lambda: ManualClock(1000, utc=EPOCH + 1000))
     answers: bool = True
+    heard: bool = False
+    """Whether the other nodes hear it, although it doesn't answer us."""
     lrm: str = "active"
     proxmox: bool = True
     stamp: int = EPOCH
@@ -122,6 +126,9 @@ class Field:
     def connected(self, pending: Mapping[int, int]) -> dict[int, Decided]:
         return dict.fromkeys(pending, Decided(self.clock.now().mono, connected=True)) if self.answers else {}
 
+    def membership(self) -> Membership:
+        return membership("n1", "n2") if self.answers or self.heard else membership("n2", offline=["n1"])
+
     def manager(self) -> Manager:
         return manager(
             on=["n1"], master="n2", timestamp=self.stamp + 1, lrms={"n1": Lrm(self.lrm, "active", self.stamp)}
@@ -133,7 +140,7 @@ def observer(site: Field) -> Observer:
         clock=state(site.clock, connected=site.connected),
         nodes=[one.node() for one in (site.victim, *site.others)],
         guests=(),
-        cluster=methods(site, "manager", "proxmox", "shunned"),
+        cluster=methods(site, "manager", "membership", "proxmox", "shunned"),
     )
 
 
@@ -255,7 +262,7 @@ def test_a_dead_man_resets_who_is_no_member(
     members, word, done = tmp_path / "members", tmp_path / "crash-1.reset", tmp_path / "done"
     members.write_text(f'"cluster": {{ "quorate": 1 }},\n"n1": {{ "id": 1, "online": {online}, "ip": "10.0.0.1"}}\n')
     monkeypatch.setattr(crash_resets, "MEMBERS", str(members))
-    monkeypatch.setattr(crash_resets, "AGAIN", 0)
+    monkeypatch.setattr(BootTime, "allowance", 0)
     site = Field()
     site.others = [Victim(site, name="n2")]
     monkeypatch.setattr(Bmc, "reset", (("false",), ("sh", "-c", f"echo reset >> {done}")))
@@ -281,18 +288,45 @@ def resets(fault: Fault, site: Field, seen: Observer, seconds: float) -> list[fl
 
 
 @pytest.mark.parametrize("fault", [CRASH, KILLED, FROZEN], ids=lambda fault: fault.kind)
-def test_a_silent_node_has_time_to_boot(fault: Fault) -> None:
-    """It is reset after five minutes of silence, and not again while that may still be booting."""
+@pytest.mark.parametrize(("boot", "allowed"), [({"n1": 60.0}, 600), ({"n1": 420.0}, 960), ({}, 1200)])
+def test_a_silent_node_has_time_to_boot(fault: Fault, boot: dict[str, float], allowed: float) -> None:
+    """It is reset when its own boot time no longer explains the silence, and not again while it may be booting."""
     site = Field(answers=False)
-    first, *more = resets(fault, site, observer(site), 899)
-    assert BOOT <= first < BOOT + 70
-    assert [AGAIN <= later - first < AGAIN + 70 for later in more] in ([], [True])
+    seen = observer(site)
+    seen.boot_seconds.update(boot)
+    first, second = resets(fault, site, seen, 2 * allowed + 200)
+    assert allowed <= first < allowed + 70
+    assert allowed <= second - first < allowed + 70
+
+
+def test_a_restart_in_the_log_of_the_bmc_begins_a_new_boot() -> None:
+    site = Field(answers=False)
+    seen = observer(site)
+    assert resets(CRASH, site, seen, 900) == []
+    assert site.victim.bmc is not None
+    site.victim.bmc.log.append(SelEntry("7", None, "watchdog reset", "Watchdog 2", "Hard reset"))
+    (first,) = resets(CRASH, site, seen, SLOWEST + 100)
+    assert first >= SLOWEST
+
+
+def test_a_member_that_we_cannot_reach_is_not_reset() -> None:
+    site = Field(answers=False, heard=True)
+    assert resets(CRASH, site, observer(site), 2 * SLOWEST) == []
+
+
+def test_a_node_that_is_off_is_switched_on_at_once() -> None:
+    site = Field(answers=False)
+    site.victim.bmc = Bmc(on=False)
+    CRASH.heal(observer(site))
+    assert site.victim.bmc.told == ["on"]
 
 
 def test_what_cannot_come_back_is_reset_at_once() -> None:
     """A crashed kernel that nothing restarts: at once, and once."""
     site = Field(answers=False)
-    first, *more = resets(KernelCrash("pveha-0a1b2c3d-crash-1", "n1", returns=False), site, observer(site), AGAIN - 60)
+    first, *more = resets(
+        KernelCrash("pveha-0a1b2c3d-crash-1", "n1", returns=False), site, observer(site), SLOWEST - 60
+    )
     assert first < 10
     assert more == []
 
@@ -313,7 +347,7 @@ def test_a_node_without_its_daemon_is_reset() -> None:
     site.victim.active_units = frozenset()
     seen = observer(site)
     assert KILLED.healed(seen).verdict == "no"
-    assert len(resets(KILLED, site, seen, AGAIN - 60)) == 1
+    assert len(resets(KILLED, site, seen, SLOWEST - 60)) == 1
 
 
 def test_a_booting_node_is_not_reset() -> None:
