@@ -81,12 +81,12 @@ class Patience:
         now = self._clock.now().mono
         down = [guest for guest in self._observer.site.guests if self._is_down(guest)]
         self._down_since = {guest.sid: self._down_since.get(guest.sid, now) for guest in down}
-        late = [guest for guest in down if now - self._down_since[guest.sid] > self._allowed(guest) * SECOND]
+        late = {guest.sid for guest in down if now - self._down_since[guest.sid] > self._allowed(guest) * SECOND}
         if late or (down and self._failed):
             self._work = self._work or Work(migrations, self._observer, EVERY, now)
             self._work.has_advanced(now)
             if now - self._work.advanced >= MARGIN * SECOND:
-                if guest := next((one for one in condition.guests or () if one.sid in [g.sid for g in late]), None):
+                if guest := next((one for one in condition.guests or () if one.sid in late), None):
                     return no(f"{guest.sid} is down for longer than its RTO of {limit(self._rto.of(guest))}")
                 if self._failed:
                     return cant_tell(f"not waited for, because guests were down and “{self._failed}” had failed")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from itertools import groupby
 from typing import Any
 
@@ -43,4 +42,4 @@ def test_an_agent_that_does_not_come_back_is_a_guest_that_does_not(defect: str) 
     outcome = lost(defect)
     test = outcome.test("other-1")
     assert test["verdict"] == "rejected", test["reason"]
-    assert re.search(r"3 guests respond again: not within 1200 s; last seen: no response from vm:\d+", test["reason"])
+    assert "guests-not-responding" in [finding["code"] for finding in test["findings"]]

@@ -77,3 +77,15 @@ def test_ceph_advances_only_with_a_new_low_of_missing_or_misplaced_copies(monkey
         new.append(bool(found - seen))
         seen |= found
     assert new == [True, False, False, True, True, False, True]
+
+
+def test_a_replication_job_advances_only_in_its_first_runs():
+    job = SimpleNamespace(id="101-0", running=True)
+    replication = SimpleNamespace(on=lambda node: {job.id: job}, log=lambda *_: [ZFS.format(1, sent)])
+    observer = SimpleNamespace(site=SimpleNamespace(nodes=SimpleNamespace(names=["pve1"]), replication=replication))
+    replications, seen, new = progress.Replications(), set(), []
+    for job.last_try, sent in [(1, 1), (1, 1), (1, 2), (2, 1), (3, 5)]:  # noqa: B007
+        found = set(replications(observer))
+        new.append(bool(found - seen))
+        seen |= found
+    assert new == [True, False, True, True, False]

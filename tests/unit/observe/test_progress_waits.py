@@ -9,6 +9,7 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import NotMet, Unreachable
 from pytest_pveha.observe.answer import no, yes
 from pytest_pveha.observe.condition import Condition, each_of, wait_until
+from pytest_pveha.terms.finding import carried_by
 
 
 def work(done_after, stalls_after):
@@ -36,9 +37,10 @@ def test_a_wait_outlasts_its_limit_while_the_work_advances(several):
 
 def test_a_wait_ends_one_limit_after_the_work_has_stalled():
     observer, passed, condition = work(done_after=1000, stalls_after=300)
-    with pytest.raises(NotMet):
+    with pytest.raises(NotMet, match="no progress for") as stalled:
         wait_until(condition, 60, observer)
     assert 360 <= passed() <= 380
+    assert carried_by(stalled.value)[0].fields["within"] == pytest.approx(passed(), abs=1)
 
 
 def test_progress_that_cannot_be_read_is_none():
