@@ -7,7 +7,7 @@ from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
-from fake_site import fake, fake_node, fake_observer, guest
+from fake_site import fake, fake_node, fake_observer, guest, manager
 
 import pytest_pveha
 from pytest_pveha.clock import SECOND
@@ -20,7 +20,6 @@ from pytest_pveha.observe.guest_answers import GuestAnswers
 from pytest_pveha.scenario import patience
 from pytest_pveha.scenario.objectives import Objective
 from pytest_pveha.scenario.patience import Patience
-from pytest_pveha.terms.placement import Placement
 
 DB = guest("vm:101")
 
@@ -34,8 +33,9 @@ def wait(monkeypatch):
     """Return a function that waits in vain while a guest is down. It returns the error's type, and the seconds."""
 
     def wait(*, rto=360, fault=2700, failed=False, progress_until=0, state="started", **condition):
-        observer = fake_observer(guests=[DB], seen={"service/vm:101": str(Placement(state, "n1"))})
+        observer = fake_observer(guests=[DB], cluster=dict(manager=manager({"vm:101": f"{state}@n1"})))
         observer.guest_answers = fake(GuestAnswers, silent=True)
+        observer.look()
         begin = observer.incident.inject()
 
         def passed():
