@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -101,13 +102,23 @@ def test_a_predicted_failure_stops_no_riskier_test() -> None:
 
 
 @pytest.mark.slow
-def test_a_rehearsal_stops_after_a_failure_that_nothing_predicted() -> None:
-    words = "-k", "test_killed and 101 or (short_cut_resets_nobody and other)"
+def test_a_missed_objective_stops_nothing_and_an_ended_run_is_continued() -> None:
+    """The first run ends at its first failure. The command that it prints runs the rest, and not what was accepted."""
+    words = "-k", "restored_beside_itself and 101 or test_killed and 101 or (short_cut_resets_nobody and other)"
+    blocks, simulator = SITES["backups"]
     with whole_run.place() as here:
-        inventory = here.inventory({"guests": GUESTS, "objectives": {"tiers": {"gold": {"rto": "1 s"}}}})
-        outcome = whole_run.run(inventory, here, *words)
-    assert result(outcome, "test_killed[vm:101]")["verdict"] == "rejected"
-    assert codes(outcome, "short_cut") == {"safer-test-failed"}
+        objectives = {"tiers": {"gold": {"rto": "1 s"}}}
+        inventory = here.inventory({**blocks, "guests": GUESTS, "objectives": objectives}, **simulator)
+        first = whole_run.run(inventory, here, *words, "-x")
+        (line,) = [line for line in first.output.splitlines() if line.startswith("  pytest ")]
+        typed = [word for word in shlex.split(line)[1:] if word != "-x"]
+        second = whole_run.run(inventory, here, *typed[typed.index("-k") :])
+    assert [result(first, name)["verdict"] for name in ("restored", "short_cut")] == ["accepted", "not proven"]
+    ran = {test["id"].rpartition("::")[2]: test["verdict"] for test in second.verdict["tests"]}
+    assert {name: verdict for name, verdict in ran.items() if verdict != "not applicable" and name != "gate"} == {
+        "test_killed[vm:101]": "rejected",
+        "test_short_cut_resets_nobody[other-1]": "accepted",
+    }
 
 
 @pytest.mark.parametrize("site", in_turn([*UNFIT, *SITES], lambda site: False))

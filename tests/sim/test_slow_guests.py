@@ -18,3 +18,16 @@ def test_a_slow_guest_is_not_silent_around_a_fault() -> None:
     assert test["verdict"] == "accepted", outcome.output
     (recovery,) = [claim for claim in test["claims"] if claim["measure"] == "recovery_time"]
     assert 0 < recovery["high"] - recovery["low"] < 0.5
+
+
+@pytest.mark.slow
+def test_a_guest_that_is_too_slow_for_its_probe_is_named_before_any_fault() -> None:
+    """Every connection takes 1.5 s, and the probe waits 0.9 s. That is no failure of the site."""
+    with place() as here:
+        inventory = here.inventory(guests=[{"id": "vm:101", "answer_seconds": 1.5}])
+        outcome = run(inventory, here, "-k", "test_power_loss_of_one_node and other-1")
+    (gate,) = [test for test in outcome.verdict["tests"] if test["id"] == "gate"]
+    assert [(one["code"], one["subject"]) for one in gate["findings"] if one["level"] != "warning"] == [
+        ("answering", "vm:101")
+    ]
+    assert (outcome.verdict["verdict"], outcome.test("other-1")["verdict"]) == ("inconclusive", "not proven")

@@ -6,6 +6,7 @@ import pytest
 from journal_builder import SCENE, TEST, Entry, accepted_run, chained, changed, ns, samples, task
 
 from pytest_pveha.errors import Inconclusive
+from pytest_pveha.judge.incident import begin_of
 from pytest_pveha.judge.measures.durations import judge_downtime, judge_recovery_time
 from pytest_pveha.judge.measures.services import judge_service_downtime
 from pytest_pveha.judge.outages import observed, timing_probes
@@ -181,3 +182,10 @@ def test_an_application_may_wait_for_a_storage_that_the_test_cut_off(hung: tuple
     test = guest_with(watch("tcp:vm:101"), samples("tcp:vm:101", "good", -30, 900), watch(query), *answers)
     test.faults[0].hung = hung
     assert judge_downtime(test, "vm:101", {}).low == pytest.approx(seconds, abs=0.1)
+
+
+def test_an_outage_counts_if_its_first_connect_was_open_at_the_fault() -> None:
+    begin = begin_of(facts(run()))
+    entries = probed(((begin - ns(0)) / 1e9 - 0.8, 20))
+    entries[2].data.update(first_out=entries[2].data["first"], first_end=begin + 1)
+    assert judge_service_downtime(facts(run(*entries)), DNS, {}).low >= 20

@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 from journal_builder import TEST, Entry, accepted_run, chained, changed, ns, samples, seen
 
+from pytest_pveha.errors import Inconclusive
+from pytest_pveha.judge.incident import begin_of
 from pytest_pveha.judge.measures.durations import judge_downtime, judge_recovery_time
 from pytest_pveha.judge.records import TestFacts, gather
 from pytest_pveha.judge.rules import RULES
@@ -78,3 +80,16 @@ def test_a_recovery_counts_from_the_guests_silence_if_the_bmc_lags(
     """The BMC still said "on" when the guest was down already. A lost packet before the effect changes nothing."""
     test = facts(*probed("tcp", *outages), run=changed(accepted_run(), "fault.inject", before=ns(-3)))
     assert judge_recovery_time(test, SID, {}).high == pytest.approx(most, abs=0.01)
+
+
+@pytest.mark.parametrize("kind", ["tcp", "connect", "http", "command", "icmp", "agent"])
+@pytest.mark.parametrize("open_at_the_fault", [True, False])
+def test_a_question_that_the_fault_cuts_short_is_no_failure_before_it(kind: str, open_at_the_fault: bool) -> None:
+    begin = begin_of(facts())
+    entries = probed(kind, ((begin - ns(0)) / 1e9 - 0.8, 100))
+    entries[2].data["first_end"] = begin + (1 if open_at_the_fault else -1)
+    if open_at_the_fault:
+        assert judge_recovery_time(facts(*entries), SID, {}).value == pytest.approx(100, abs=2)
+    else:
+        with pytest.raises(Inconclusive):
+            judge_recovery_time(facts(*entries), SID, {})
