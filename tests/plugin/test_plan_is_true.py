@@ -104,19 +104,19 @@ def test_a_predicted_failure_stops_no_riskier_test() -> None:
 @pytest.mark.slow
 def test_a_missed_objective_stops_nothing_and_an_ended_run_is_continued() -> None:
     """The first run ends at its first failure. The command that it prints runs the rest, and not what was accepted."""
-    words = "-k", "restored_beside_itself and 101 or test_killed and 101 or (short_cut_resets_nobody and other)"
-    blocks, simulator = SITES["backups"]
+    words = "-k", "test_killed and (101 or 102) or (short_cut_resets_nobody and other)"
+    guests = [GUESTS[0], {**GUESTS[1], "tier": "hasty"}, GUESTS[2]]
+    objectives = {"tiers": {"gold": {"rto": "5 min"}, "hasty": {"rto": "1 s"}}}
     with whole_run.place() as here:
-        objectives = {"tiers": {"gold": {"rto": "1 s"}}}
-        inventory = here.inventory({**blocks, "guests": GUESTS, "objectives": objectives}, **simulator)
+        inventory = here.inventory({"guests": guests, "objectives": objectives})
         first = whole_run.run(inventory, here, *words, "-x")
         (line,) = [line for line in first.output.splitlines() if line.startswith("  pytest ")]
         typed = [word for word in shlex.split(line)[1:] if word != "-x"]
         second = whole_run.run(inventory, here, *typed[typed.index("-k") :])
-    assert [result(first, name)["verdict"] for name in ("restored", "short_cut")] == ["accepted", "not proven"]
+    assert result(first, "test_killed[vm:101]")["verdict"] == "accepted"
     ran = {test["id"].rpartition("::")[2]: test["verdict"] for test in second.verdict["tests"]}
     assert {name: verdict for name, verdict in ran.items() if verdict != "not applicable" and name != "gate"} == {
-        "test_killed[vm:101]": "rejected",
+        "test_killed[vm:102]": "rejected",
         "test_short_cut_resets_nobody[other-1]": "accepted",
     }
 

@@ -26,8 +26,10 @@ def test_a_guest_that_is_too_slow_for_its_probe_is_named_before_any_fault() -> N
     with place() as here:
         inventory = here.inventory(guests=[{"id": "vm:101", "answer_seconds": 1.5}])
         outcome = run(inventory, here, "-k", "test_power_loss_of_one_node and other-1")
+        journal = (outcome.folder / "journal.jsonl").read_text()
     (gate,) = [test for test in outcome.verdict["tests"] if test["id"] == "gate"]
     assert [(one["code"], one["subject"]) for one in gate["findings"] if one["level"] != "warning"] == [
         ("answering", "vm:101")
     ]
-    assert (outcome.verdict["verdict"], outcome.test("other-1")["verdict"]) == ("inconclusive", "not proven")
+    assert outcome.verdict["verdict"] == "inconclusive"
+    assert '"fault.inject"' not in journal

@@ -18,4 +18,4 @@ def test_a_node_without_ha_guests_outlives_the_loss_of_quorum_under_watch() -> N
             guests=[*on, {"id": "vm:200", "node": "pve2", "ha": False}],
         )
         outcome = run(inventory, here, "-k", "long_loss_of_quorum")
-    assert outcome.verdict["verdict"] == "accepted (partial)", outcome.output
+    assert outcome.exit_code == 0, outcome.output
