@@ -455,6 +455,18 @@ class Cluster:
         qemu_state = status.word("qmpstatus", "")
         return qemu_state if qemu_state in ("paused", "io-error") else status.word("status")
 
+    def guests_on(self, node: str, deadline: Deadline | None = None) -> dict[str, str]:
+        """Return whether each guest of that node is ``running`` or ``stopped``, as the node itself sees it now."""
+        return {
+            str(GuestId.from_api(api_type, row.count("vmid"))): row.word("status")
+            for api_type in ("qemu", "lxc")
+            for row in self._rows(api_path("nodes", node, api_type), deadline)
+        }
+
+    def starts_at_boot(self, sid: str, node: str, deadline: Deadline | None = None) -> bool:
+        """Return whether the guest has ``onboot``."""
+        return self._object(_guest_path(sid, node, "config"), deadline).truth("onboot", False)
+
     def ha_rules(self, deadline: Deadline | None = None) -> Rules:
         """Return HA's configured rules (PVE 9), groups (before PVE 9) and resources."""
         rules = self._version_has("/cluster/ha/rules", deadline)
@@ -694,20 +706,14 @@ class Cluster:
 
     def recent_tasks(self, since: float, deadline: Deadline | None = None) -> tuple[RecentTask, ...]:
         """Return the recent tasks of all nodes that still ran at that time (epoch s) or began later."""
-        return tuple(
-            RecentTask(
-                row.word("type"),
-                row.word("id", ""),
-                row.word("user", ""),
-                _took(row),
-                row.word("node", ""),
-                row.count("starttime", 0),
-                "" if _ENDED_WELL.fullmatch(status := row.word("status", "")) else status,
-                row.word("upid", ""),
-            )
-            for row in self._rows("/cluster/tasks", deadline)
-            if (row.count("endtime", 0) or since) >= since
-        )
+        rows = self._rows("/cluster/tasks", deadline)
+        return tuple(_task(row) for row in rows if (row.count("endtime", 0) or since) >= since)
+
+    def guest_tasks(self, sid: str, node: str, since: float, deadline: Deadline | None = None) -> list[RecentTask]:
+        """Return the guest's tasks on that node since then (epoch s), newest first. A node forgets them late."""
+        query = {"vmid": GuestId.of(sid).number, "since": str(int(since)), "source": "all", "limit": "500"}
+        rows = self._rows(api_path("nodes", node, "tasks"), deadline, **query)
+        return sorted(map(_task, rows), key=lambda task: task.began, reverse=True)
 
     def task_log(self, upid: str, node: str, deadline: Deadline | None = None) -> tuple[str, ...]:
         """Return the task's whole log so far."""
@@ -820,6 +826,10 @@ class Cluster:
             raise ProtocolError(f"POST {path}: expected the id of a task, got {kind(task)}; whether it runs is unknown")
         return task
 
+    def shut_down(self, sid: str, node: str, deadline: Deadline) -> None:
+        """Ask a guest to power itself off. If it doesn't, the task fails and the guest runs on."""
+        self._api.post(_guest_path(sid, node, "status", "shutdown"), deadline=deadline)
+
     def _rows(self, path: str, deadline: Deadline | None, **params: str) -> list[JsonObject]:
         return some_rows(self._api.get(path, deadline=deadline, **params).value, f"GET {path}")
 
@@ -880,6 +890,19 @@ def _names(nodes: str) -> frozenset[str]:
 def _set(value: str | None) -> bool:
     """Return whether a boolean of the configuration is set."""
     return value in ("1", "true")
+
+
+def _task(row: JsonObject) -> RecentTask:
+    return RecentTask(
+        row.word("type"),
+        row.word("id", ""),
+        row.word("user", ""),
+        _took(row),
+        row.word("node", ""),
+        row.count("starttime", 0),
+        "" if _ENDED_WELL.fullmatch(status := row.word("status", "")) else status,
+        row.word("upid", ""),
+    )
 
 
 def _took(task: JsonObject) -> int | None:

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Hashable
 from contextlib import suppress
 from dataclasses import replace
-from itertools import islice
+from functools import cache, partial
+from itertools import chain, islice
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import CantTell, HealFailed, NotMet, NotThere, SiteError
@@ -12,11 +14,14 @@ from pytest_pveha.faults.ha_requests import request
 from pytest_pveha.faults.maintenance import LRM
 from pytest_pveha.faults.process import RESTART
 from pytest_pveha.faults.repairs import Repair, Repairs, note_repair
-from pytest_pveha.handles import leftovers, system
+from pytest_pveha.handles import leftovers
+from pytest_pveha.healing.guests_without_ha import GuestsWithoutHa, starting
+from pytest_pveha.observe.agent_locks import cannot_start
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, Met, wait_until
 from pytest_pveha.observe.ha import PASSING, all_online, nobody_moves
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.progress import Recovery, migrations
 from pytest_pveha.observe.quorum import divided
 from pytest_pveha.observe.state import configuration
 from pytest_pveha.observe.state.attribution import as_people_left_it, settings_as_left
@@ -41,8 +46,9 @@ from pytest_pveha.observe.state.snapshot import (
     with_settings,
 )
 from pytest_pveha.observe.storages import at_hand
+from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.placement import Placement
-from pytest_pveha.terms.tasks import START_ALL
+from pytest_pveha.terms.tasks import MIGRATIONS
 
 AGAIN = 60.0
 """Seconds between two equal requests: HA needs a CRM round and an LRM round for one (≤ 20 s). Also the seconds between
@@ -51,9 +57,6 @@ two searches of the nodes."""
 ALIVE = 2
 """Live migrations home that may fail before a guest is relocated, once: HA also recovers guests that can't move alive
 because of a device or the processor's type."""
-
-AT_BOOT = 300.0
-"""Seconds that a node gets to start a guest by itself after its boot."""
 
 SHOWN = 3
 """Changes of the configuration, and failed repairs, that a message names."""
@@ -68,12 +71,16 @@ PAUSE, TWENTIETH, SELDOM = 5.0, 20, 30.0
 may take an hour, and no measurement depends on these looks."""
 
 
-def heal_site(observer: Observer, found: Snapshot, within: float) -> Met:
+def heal_site(observer: Observer, found: Snapshot, within: float, without_ha: GuestsWithoutHa | None = None) -> Met:
     """Wait until the site is as found, and request what HA doesn't do by itself.
 
     Checks quorum, nodes, HA services and guests first, then settings such as rules and flags, leftovers of ours on the
     nodes, which it removes by their tag, and last the nodes' storages. Guests, HA resources and settings that other
     people changed stay as they are.
+
+    Args:
+        within: seconds to wait after the last progress of a migration, a guest's start or stop, or Ceph's recovery.
+        without_ha: has looked after the guests without HA so far.
 
     Raises:
         HealFailed: the site still differs after that time; the message says how.
@@ -82,6 +89,7 @@ def heal_site(observer: Observer, found: Snapshot, within: float) -> Met:
     asked: dict[str, tuple[int, int]] = {}
     requested = observer.requested
     searched, repairs = _Search(observer, found), Repairs(observer)
+    others = without_ha or GuestsWithoutHa(observer, found)
 
     def ask(observer: Observer) -> Answer:
         left = found
@@ -97,6 +105,7 @@ def heal_site(observer: Observer, found: Snapshot, within: float) -> Met:
         except SiteError as error:
             return cant_tell(str(error))
         repairs.look(now)
+        rows += [row for row in _restore(others, now) if row not in rows]
         if not rows and found.settings:
             cluster = of_the_cluster(observer)
             meant = settings_as_left(observer, found, cluster)
@@ -107,14 +116,14 @@ def heal_site(observer: Observer, found: Snapshot, within: float) -> Met:
         if not rows:
             return yes("as found")
         if now.quorate and all(state == "online" for state in now.nodes.values()):
-            _request(observer, left, now, asked, repairs)
+            rows += _request(observer, left, now, asked, repairs)
             _free_lrms(observer, found, now, asked, repairs)
         return no("; ".join(rows))
 
     with clock.shielded(), observer.undeterred():
         try:
             return wait_until(
-                Condition(AS_FOUND, ask),
+                Condition(AS_FOUND, ask, progress=partial(_progress, ceph=Recovery())),
                 within,
                 observer,
                 every=PAUSE,
@@ -126,11 +135,24 @@ def heal_site(observer: Observer, found: Snapshot, within: float) -> Met:
             if apart := divided(observer):
                 why = f"{apart}, so {why}"
             why += _reconfigured(observer, found)
-            why += "".join(f"; {failure}" for failure in islice(repairs.failures(), SHOWN))
+            failures = chain(repairs.failures(), others.repairs.failures())
+            why += "".join(f"; {failure}" for failure in islice(failures, SHOWN))
             raise HealFailed(
                 f"the site is DIRTY: {why}. Repair it by hand, then type `pveha heal`. "
                 f"If it should stay as it is now, type `pveha heal --accept`."
             ) from error
+
+
+def _restore(others: GuestsWithoutHa, now: Snapshot) -> list[str]:
+    """Restore the guests without HA on each node that is back, and return what isn't as found yet."""
+    rows = others.shown_running(now)
+    for node in others.nodes:
+        if now.quorate and now.nodes.get(node, "offline") != "offline":
+            try:
+                rows += others.restore(node)
+            except SiteError as error:
+                rows.append(str(error))
+    return list(dict.fromkeys(rows))
 
 
 def _reconfigured(observer: Observer, found: Snapshot) -> str:
@@ -168,12 +190,11 @@ def accepted(observer: Observer, found: Snapshot, within: float) -> tuple[Snapsh
 
 def _request(
     observer: Observer, found: Snapshot, now: Snapshot, asked: dict[str, tuple[int, int]], repairs: Repairs
-) -> None:
-    """Move or start guests that aren't as found, each at most once a minute.
+) -> list[str]:
+    """Move or start HA guests that aren't as found, each at most once a minute. Return why some must wait.
 
     Guests that didn't run are never started, but move home: HA takes stopped services off a lost node, too
-    (pve-ha-manager, Manager.pm, next_state_stopped). Guests without HA stay where they are, because only their own node
-    can start them. Guests that other people changed stay as they are.
+    (pve-ha-manager, Manager.pm, next_state_stopped). Guests that other people changed stay as they are.
 
     Args:
         asked: guest → when it was last requested (mono ns), and how many migrations home were.
@@ -181,8 +202,11 @@ def _request(
     site = observer.site
     present = site.clock.now().mono
     theirs = {change.subject for change in by_others(found, now, observer.requested)}
+    manager, tasks = cache(site.cluster.manager), cache(site.cluster.running_tasks)
+    hindered = cache(lambda node: cannot_start(observer, manager(), node))
+    reasons = set()
     for sid, was in found.guests.items():
-        if sid in theirs:
+        if sid in theirs or Placement.of(found.services.get(sid, "ignored")).state in UNMANAGED:
             continue
         last, moves = asked.get(sid, (None, 0))
         if last is not None and present - last <= AGAIN * SECOND:
@@ -190,24 +214,34 @@ def _request(
         status, node = Placement.of(was)
         is_status, is_node = Placement.of(now.guests.get(sid, "absent"))
         service = Placement.of(now.services.get(sid, "")).state
-        managed = Placement.of(found.services.get(sid, "ignored")).state not in UNMANAGED
         at_rest = "stopped" if status == "stopped" else "started"
-        if managed and service in ("started", at_rest) and is_node != node:
+        if service in ("started", at_rest) and is_node != node:
+            if any(task.type in MIGRATIONS and task.id == GuestId.of(sid).number for task in tasks()):
+                continue
+            if service == "started" and (why := hindered(node)):
+                reasons.add(why)
+                continue
             move = site.cluster.relocate if moves == ALIVE else site.cluster.migrate
             asked[sid] = present, moves + 1
             repairs.ask(_moving(sid, is_node, node))
             move(sid, node, site.clock.deadline(READ))
-        elif managed and service == "error" and Placement.of(found.services[sid]).state == "started":
+        elif service == "error" and Placement.of(found.services[sid]).state == "started":
             asked[sid] = present, moves  # disabled first, then started like any stopped service
             repairs.ask(_disabling(sid))
             request(observer, sid, "disabled")
-        elif status == "running" and is_status == "stopped" and (service == "stopped" if managed else is_node == node):
-            since, _ = asked.setdefault(f"stopped {sid}", (present, 0))
-            if not managed and present - since < AT_BOOT * SECOND and _may_start_itself(observer, sid, node):
-                continue
+        elif status == "running" and is_status == "stopped" and service == "stopped":
             asked[sid] = present, moves
-            repairs.ask(_starting(sid, is_node))
+            repairs.ask(starting(sid, is_node))
             site.cluster.start(sid, is_node, site.clock.deadline(READ))
+    return sorted(reasons)
+
+
+def _progress(observer: Observer, ceph: Recovery) -> list[Hashable]:
+    """Return the marks of the work that healing may wait for."""
+    marks = migrations(observer)
+    with suppress(SiteError):
+        marks += ceph(observer) if observer.site.has_ceph else []
+    return marks
 
 
 def _moving(sid: str, source: str, home: str) -> Repair:
@@ -235,33 +269,12 @@ def _disabling(sid: str) -> Repair:
     )
 
 
-def _starting(sid: str, node: str) -> Repair:
-    return Repair(
-        f"{sid} was stopped on {node}, so it was started",
-        f"{sid} could not be started",
-        lambda now: Placement.of(now.guests.get(sid, "")).state == "running",
-        sid,
-    )
-
-
 def _freeing(node: str) -> Repair:
     return Repair(
         f"the LRM of {node} is stuck in maintenance, so it is restarted",
         f"restarting the LRM of {node} didn't end its maintenance",
         lambda now: now.nodes.get(node) == "online" and node not in now.stuck,
     )
-
-
-def _may_start_itself(observer: Observer, sid: str, node: str) -> bool:
-    """Return whether the node is still starting its guests after a boot, or has just started this one."""
-    site = observer.site
-    with suppress(SiteError):
-        return (
-            system.state(site.nodes[node]) == system.STARTING
-            or any((task.type, task.node) == (START_ALL, node) for task in site.cluster.running_tasks())
-            or site.cluster.guest_status(sid, node) != "stopped"
-        )
-    return False
 
 
 def _free_lrms(

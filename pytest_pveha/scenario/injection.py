@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import CantTell, NotMet, SiteError, WrongMachine
+from pytest_pveha.errors import CantTell, NotMet, NotThere, SiteError, WrongMachine
 from pytest_pveha.faults.fault import Fault, Reach
 from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.faults.safety.dead_man import DeadMen
@@ -19,6 +19,7 @@ from pytest_pveha.faults.verbs import TRIAL_GRACE, TRIAL_LIMIT
 from pytest_pveha.handles import corosync
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.observe import ceph
+from pytest_pveha.observe.agent_locks import FREE_WITHIN, nodes_can_start
 from pytest_pveha.observe.condition import wait_until
 from pytest_pveha.observe.ha import guarding, led_by, quorum_whole
 from pytest_pveha.observe.journals import Journals
@@ -140,6 +141,9 @@ class Injection:
             return
         if not standing:
             self._watch.await_members()
+        if fault.is_routine or fault.family == "maintenance":  # it may move guests to a node that was just fenced
+            with suppress(NotMet, CantTell, NotThere):  # the interlock refuses it if an LRM doesn't work
+                wait_until(nodes_can_start(), FREE_WITHIN, observer, every=5)
         resets = victims if fault.may_reset and not fault.reach.act.undone_by else ()
         logs = BmcLogs(observer, (site.nodes[victim] for victim in resets))
         self.journals.mark()

@@ -20,6 +20,7 @@ from pytest_pveha.handles.layout import Ways
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage_server import Served
+from pytest_pveha.healing.guests_without_ha import GuestsWithoutHa
 from pytest_pveha.healing.site_as_found import heal_site
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.judge import Measure, violations
@@ -111,6 +112,7 @@ class Scenario:
         self._claims = Claims(observer, begin=self.before_claims)
         self._patience = Patience(observer, objectives.rto)
         self._held = ExitStack()
+        self._without_ha = GuestsWithoutHa(observer, found)
 
     @property
     def site(self) -> Site:
@@ -291,6 +293,8 @@ class Scenario:
         with ExitStack() as fault:
             self._held.callback(fault.close)
             fault.enter_context(self._injection.broken(FaultRequest(make, kind, victims, at_most, dies, grace, trial)))
+            if self._without_ha.nodes:
+                self._observer.add_listener(self._without_ha.after_return)
             fault.enter_context(self._patience.broken(at_most))
             yield
 
@@ -446,10 +450,11 @@ class Scenario:
     def _heal(self) -> None:
         try:
             with self._clock.shielded(), self._observer.undeterred():
+                self._observer.remove_listener(self._without_ha.after_return)
                 self._watch.ledger.stop()
                 if self._session.touched:  # else every difference is the work of others
                     self._examine_guests()
-                    heal_site(self._observer, self._found, self._objectives.settle)
+                    heal_site(self._observer, self._found, self._objectives.settle, self._without_ha)
                     if unhealed := self._session.unhealed:
                         raise HealFailed(
                             f"the site is DIRTY: it looks as it was found, but {', '.join(unhealed)} was not seen "

@@ -9,6 +9,7 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import configuration, settings, snapshot
 from pytest_pveha.observe.state.attribution import as_people_left_it, settings_as_left
 from pytest_pveha.observe.state.snapshot import Snapshot
+from pytest_pveha.observe.state.started_at_boot import left_running
 from pytest_pveha.terms.requests import RESOURCE
 from pytest_pveha.terms.tasks import What
 
@@ -31,10 +32,15 @@ def compare(observer: Observer, found: Snapshot, left: Snapshot) -> WhatDiffers:
     meant = replace(meant, settings=settings_as_left(observer, found, left.settings))
     rebooted = {node for node, boot_id in left.boot_ids.items() if found.boot_ids.get(node) != boot_id}
     configured = configuration.compare(observer, found.configuration, found.configured_at, left.configuration, rebooted)
+    onboot = {sid: left.guests[sid] for sid in left_running(observer, found, left)}
     return WhatDiffers(
-        [*snapshot.differences(meant, left, observer.requested), *configured.lost],
         [
-            *without_trace(found, left, observer.requested),
+            *snapshot.differences(meant, left, observer.requested),
+            *(f"guest {sid} started with its node (onboot), and didn't shut down when asked" for sid in onboot),
+            *configured.lost,
+        ],
+        [
+            *without_trace(replace(found, guests=found.guests | onboot), left, observer.requested),
             *(f"guest {row}" for row in moved(found, meant)),
             *settings.changed(found.settings, meant.settings),
             *configured.theirs,

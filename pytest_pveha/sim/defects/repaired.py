@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.defects.definition import defect
@@ -23,7 +24,7 @@ def not_started_at_boot(site: Site) -> None:
     def forget(node: Node) -> None:
         for guest in site.guests:
             if guest.config_node == node.name and not guest.spec.ha:
-                guest.wanted = False
+                guest.spec = replace(guest.spec, onboot=False)
 
     site.on("node_booted", forget)
 

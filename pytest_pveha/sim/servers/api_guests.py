@@ -108,7 +108,8 @@ def guest_command(call: Call, node: str, kind: str, vmid: str, command: str) -> 
     if command == "shutdown":
         timeout = call.number("timeout")
         patience = SHUTDOWN_TIMEOUT if timeout is None else float(timeout)
-        return asked(lambda: requests.shut_down(guest.vmid, call.user, patience))
+        force = call.params.get("forceStop") == "1"
+        return asked(lambda: requests.shut_down(guest.vmid, call.user, patience, force=force))
     act = requests.start if command == "start" else requests.stop
     return asked(lambda: act(guest.vmid, call.user))
 

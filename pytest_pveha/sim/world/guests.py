@@ -110,7 +110,7 @@ class GuestActs:
         process = GuestProcess(self._world.new_pid(node), self._world.timeline.now, recovered=guest.recovered)
         guest.processes[node.name] = process
         self._storages.starts(guest, node)
-        guest.wanted, guest.recovered = True, False
+        guest.recovered = False
         self._world.truth("guest_process_start", {"vmid": guest.vmid, "node": node.name, "pid": process.pid})
         if not self._world.points.ask("guest_boots", True, guest):
             return process
@@ -183,6 +183,16 @@ class GuestActs:
         obeys = guest.spec.acpi and guest.answering
         seconds = min(timeout, guest.spec.shutdown_seconds * self._rng.uniform(0.8, 1.2)) if obeys else timeout
         return self._halt(guest, node, user, ended, by, "shutdown", seconds)
+
+    def ask_off(self, guest: Guest, node: Node, user: str, by: By, timeout: float) -> Task:
+        """Ask the guest to power off. If it ignores that, the task fails (qemu-server 9.2.6, QemuServer.pm)."""
+        if guest.spec.acpi and guest.answering:
+            return self.shut_down(guest, node, user, lambda good: None, by, timeout)
+        task = self._world.open_task(node, "qmshutdown" if guest.kind == "vm" else "vzshutdown", str(guest.vmid), user)
+        self._say(node, by, f"<{user}> starting task {task.upid}")
+        error = "VM quit/powerdown failed - got timeout"
+        self._world.on(node, timeout, lambda: self._end(node, task, error, by), f"{guest.sid} runs on")
+        return task
 
     def _halt(self, guest: Guest, node: Node, user: str, ended: Ended, by: By, how: str, seconds: float) -> Task:
         kind = "qm" if guest.kind == "vm" else "vz"
@@ -345,12 +355,10 @@ class GuestActs:
             self._world.truth("guest_silent", {"vmid": guest.vmid, "node": node})
 
     def start_all(self, node: Node) -> None:
-        """Start the guests without HA that ran before, one after the other, as at every boot."""
+        """Start the guests without HA that have ``onboot``, one after the other, whether or not they ran before."""
         task = self._world.open_task(node, "startall", "", "root@pam")
         waiting = [
-            g
-            for g in self._world.guests.values()
-            if not g.spec.ha and g.wanted and g.spec.onboot and g.config_node == node.name
+            g for g in self._world.guests.values() if not g.spec.ha and g.spec.onboot and g.config_node == node.name
         ]
         by = ("pve-guests", task.pid)
 

@@ -101,7 +101,7 @@ class Guest:
     config_node: str
     processes: dict[str, GuestProcess] = field(default_factory=dict)
     wanted: bool = True
-    """Whether it was last asked to run: at boot, a node starts only such guests without HA."""
+    """Whether it runs when the simulation begins."""
     recovered: bool = False
     """Whether its next start follows a recovery."""
     disk_node: str = ""

@@ -1,8 +1,8 @@
 """The cluster file system: what the HA daemons share, and the locks that decide who may act.
 
-A lock expires 120 s after its last renewal. One member alone, with the lowest node id, judges its age, and counts from
-its own start if it started later. Taking an expired lock needs two tries: the first only deletes it. Sources:
-pve-cluster's pmxcfs, pve-ha-manager's Env/PVE2.pm; measured on a PVE 9.1.9 control plane.
+A lock expires 120 s after its last renewal. One member alone, with the lowest node id, judges its age, and counts anew
+when it starts, or returns to a quorate cluster. Taking an expired lock needs two tries: the first only deletes it.
+Sources: pve-cluster's pmxcfs, pve-ha-manager's Env/PVE2.pm; measured on PVE 9.1.9 and 9.2 control planes.
 """
 
 from __future__ import annotations
@@ -47,6 +47,11 @@ class Pmxcfs:
         if node is not None and node.frozen is not None:
             return dict(node.frozen.places)
         return {guest.vmid: guest.config_node for guest in self._world.guests.values()}
+
+    def lock_at(self, node: Node, path: str) -> Lock | None:
+        """Return the lock whose folder the node sees at that path."""
+        folder, _, name = path.rpartition("/")
+        return self.read(node).locks.get(name) if folder == "/etc/pve/priv/lock" else None
 
     def expires(self, name: str) -> int | None:
         """Return when (ns) the lock expires; None if there is no such lock."""

@@ -25,7 +25,6 @@ class Requests:
     def start(self, vmid: int, user: str) -> str:
         """Ask the guest to start."""
         guest, node = self._where(vmid)
-        guest.wanted = True
         if self._managed(guest):
             self._world.pmxcfs.store.resources[guest.sid]["state"] = "started"
             return self._quick(node, "hastart", guest, user, f"Requesting HA start for {_named(guest)}")
@@ -34,18 +33,18 @@ class Requests:
     def stop(self, vmid: int, user: str) -> str:
         """Ask the guest to stop at once."""
         guest, node = self._where(vmid)
-        guest.wanted = False
         if self._managed(guest):
             return self._ha_stop(guest, node, user, 0)
         return self._world.guest_acts.stop(guest, node, user, _nobody, self._daemon(node)).upid
 
-    def shut_down(self, vmid: int, user: str, timeout: float = SHUTDOWN_TIMEOUT) -> str:
-        """Ask the guest to shut down, and stop it after so many seconds."""
+    def shut_down(self, vmid: int, user: str, timeout: float = SHUTDOWN_TIMEOUT, *, force: bool = True) -> str:
+        """Ask the guest to shut down. With ``force``, or under HA, stop it after so many seconds."""
         guest, node = self._where(vmid)
-        guest.wanted = False
         if self._managed(guest):
             return self._ha_stop(guest, node, user, timeout)
         acts = self._world.guest_acts
+        if not force and node.name in guest.processes:
+            return acts.ask_off(guest, node, user, self._daemon(node), timeout).upid
         return acts.shut_down(guest, node, user, _nobody, self._daemon(node), timeout).upid
 
     def migrate(self, vmid: int, target: str, user: str, *, online: bool = True) -> str:

@@ -101,7 +101,7 @@ class Restores:
         storage = options.get("storage") or "local-lvm"
         if storage not in {known.name for known in world.storages}:
             raise Refused(f"storage '{storage}' does not exist")
-        guest = Guest(vmid, spec.name, kind, replace(spec, storage=storage), node.name, wanted=False)
+        guest = Guest(vmid, spec.name, kind, replace(spec, storage=storage), node.name)
         guest.config, guest.disk_node = dict(STUB), node.name
         guest.lock = CREATE
         world.guests[vmid] = guest

@@ -268,6 +268,8 @@ class World(Hosting):
             self.log(node, "pmxcfs", "[status] notice: node lost quorum")
             self.points.tell("quorum_lost", node)
         if has and not had:
+            if node.frozen is not None and node.frozen.locks != self.pmxcfs.store.locks:
+                node.cfs_started = self.timeline.now  # it fetches what the others wrote, and ages all locks anew
             node.frozen = None
             self.log(node, "pmxcfs", "[status] notice: node has quorum")
         pids = {n.nodeid: n.units["pve-cluster"].pid for n in self.nodes.values() if n.cfs_joined}

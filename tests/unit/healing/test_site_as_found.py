@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from fake_site import ManualClock, fake_node, fake_observer, printed
+from fake_site import ManualClock, fake_observer
 
 from pytest_pveha.faults.repairs import Repairs
-from pytest_pveha.handles.cluster import RunningTask
+from pytest_pveha.handles.cluster import NOBODY, Lrm, RunningTask
 from pytest_pveha.healing.site_as_found import _request
 from pytest_pveha.observe.state.snapshot import Snapshot
 
@@ -32,17 +32,18 @@ FOUND = Snapshot(
 class Healer:
     """Asks a site for repairs. ``asked`` lists the requests that the cluster got."""
 
-    def __init__(self, system: str = "running", tasks: tuple[RunningTask, ...] = (), status: str = "stopped") -> None:
+    def __init__(self, tasks: tuple[RunningTask, ...] = (), lrm_reports: bool = True) -> None:
         self.clock, self.asked = ManualClock(0), list[str]()
+        lrms = {"pve1": Lrm("active", "active", 0)} if lrm_reports else {}
         cluster = dict(
             running_tasks=tasks,
-            guest_status=status,
+            manager=replace(NOBODY, lrms=lrms),
             migrate=lambda sid, node: self.asked.append(f"migrate {sid} {node}"),
             relocate=lambda sid, node: self.asked.append(f"relocate {sid} {node}"),
             request=lambda sid, state: self.asked.append(f"{state} {sid}"),
             start=lambda sid, node: self.asked.append(f"start {sid} {node}") or "UPID",
         )
-        self.observer = fake_observer(clock=self.clock, cluster=cluster, nodes=[fake_node("pve1", ssh=printed(system))])
+        self.observer = fake_observer(clock=self.clock, cluster=cluster)
 
     def request(self, found: Snapshot, now: Snapshot, asked: dict[str, tuple[int, int]]) -> None:
         """Ask for what differs. Nothing is written as repaired yet."""
@@ -54,8 +55,7 @@ class Healer:
     ("services", "guests", "asked"),
     [
         ({}, {}, []),
-        ({}, {"ct:102": "stopped@pve1"}, ["start ct:102 pve1"]),
-        ({}, {"vm:105": "stopped@pve1"}, ["start vm:105 pve1"]),
+        ({}, {"ct:102": "stopped@pve1", "vm:105": "stopped@pve1"}, []),
         ({}, {"vm:103": "running@pve1"}, []),
         ({}, {"vm:104": "stopped@pve1"}, []),
         ({}, {"ct:102": "stopped@pve2"}, []),
@@ -69,7 +69,7 @@ class Healer:
 def test_what_ran_is_asked_for_and_nothing_else(
     services: dict[str, str], guests: dict[str, str], asked: list[str]
 ) -> None:
-    """A guest that ran runs again, HA or not, VM or container; one that did not run is never started, but goes home."""
+    """An HA guest that ran runs again; one that did not run is never started, but goes home."""
     healer = Healer()
     now = replace(FOUND, services={**FOUND.services, **services}, guests={**FOUND.guests, **guests})
     healer.request(FOUND, now, {})
@@ -91,11 +91,11 @@ def test_what_other_people_stopped_stays_stopped() -> None:
 def test_each_is_asked_for_at_most_once_a_minute() -> None:
     """While a request is under way it is not made again, from the first moment of a clock on."""
     healer, asked = Healer(), dict[str, tuple[int, int]]()
-    now = replace(FOUND, guests={**FOUND.guests, "ct:102": "stopped@pve1"})
+    now = replace(FOUND, services={"vm:101": "stopped@pve1"}, guests={**FOUND.guests, "vm:101": "stopped@pve1"})
     for second in range(0, 125, 5):
         healer.clock.seconds = second
         healer.request(FOUND, now, asked)
-    assert healer.asked == ["start ct:102 pve1"] * 2
+    assert healer.asked == ["start vm:101 pve1"] * 2
 
 
 def test_a_guest_that_cannot_move_alive_goes_home_all_the_same() -> None:
@@ -119,16 +119,12 @@ def test_a_guest_that_had_to_be_started_first_is_moved_alive() -> None:
     assert healer.asked == ["disabled vm:101", "start vm:101 pve2", "migrate vm:101 pve1"]
 
 
-@pytest.mark.parametrize(
-    "healer",
-    [Healer(system="starting"), Healer(tasks=(RunningTask("startall", "", "pve1"),)), Healer(status="running")],
-)
-def test_a_node_that_has_booted_gets_time_to_start_its_guests(healer: Healer) -> None:
-    """Else the run would claim a repair that the node makes itself."""
-    now = replace(FOUND, guests={**FOUND.guests, "ct:102": "stopped@pve1"})
+@pytest.mark.parametrize("healer", [Healer(tasks=(RunningTask("qmigrate", "101", "pve2"),)), Healer(lrm_reports=False)])
+def test_a_guest_stays_while_it_migrates_or_its_home_cannot_start_it(healer: Healer) -> None:
+    """Waiting counts as no failed migration, so it never leads to a relocation."""
+    away = replace(FOUND, services={"vm:101": "started@pve2"}, guests={**FOUND.guests, "vm:101": "running@pve2"})
     asked = {}
-    healer.request(FOUND, now, asked)
-    assert (healer.asked, healer.observer.lines) == ([], [])
-    healer.clock.seconds = 301
-    healer.request(FOUND, now, asked)
-    assert healer.asked == ["start ct:102 pve1"]
+    for minute in range(5):
+        healer.clock.seconds = minute * 65
+        healer.request(FOUND, away, asked)
+    assert (healer.asked, asked) == ([], {})

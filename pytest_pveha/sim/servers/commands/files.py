@@ -273,6 +273,9 @@ def _stat(call: Invocation) -> Result:
         return Result(out=f"{free} 4096\n")
     out, err = "", ""
     for path in paths:
+        if form == "%Y" and (lock := call.facts.world.pmxcfs.lock_at(call.facts.node, path)) is not None:
+            out += f"{int(call.facts.world.utc_of(lock.changed, call.facts.world.nodes[lock.holder]))}\n"
+            continue
         if not _exists(call.facts, path):
             err += f"stat: cannot statx '{path}': {NO_SUCH}\n"
             continue

@@ -97,11 +97,12 @@ def _ps(call: Invocation) -> Result:
     if not all(equals and not title for _, equals, title in titles):
         rows.append([title if equals else _TITLES[name] for name, equals, title in titles])
     for pid, age, line in _processes(call.facts):
-        if wanted and str(pid) not in wanted:
+        program = line.split()[0].rpartition("/")[2].rstrip(":")
+        if (wanted and str(pid) not in wanted) or program not in (options(call.args, "-C") or [program]):
             continue
         values = {"pid": str(pid), "ppid": "1", "etimes": str(int(age)), "args": line, "cmd": line, "command": line}
         values |= {
-            "comm": line.split()[0].rpartition("/")[2].rstrip(":"),
+            "comm": program,
             "stat": "Ts" if pid in halted else "Ss",
             "user": "root",
             "pcpu": "0.0",
