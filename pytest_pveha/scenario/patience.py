@@ -52,7 +52,8 @@ class Patience:
             return condition.limit
         if condition.guests is None:
             raise UsageError(f'“{condition.name}” has no time limit of its own; add one, such as within="2 min"')
-        return max([STALLED, *(self._rto.of(guest) + MARGIN for guest in condition.guests)])
+        # beyond the RTO, so that the report can say by how much it was missed; a fault is healed sooner
+        return max([STALLED, *(2 * self._rto.of(guest) for guest in condition.guests)])
 
     @contextmanager
     def broken(self, at_most: float) -> Iterator[None]:

@@ -128,9 +128,8 @@ def recovery_never_ends(site: Site) -> None:
     "recovery was throttled for the clients' sake, or the cluster network fell back to 100 Mbit/s",
     caught_by=_REBUILT,
     verdict="rejected",
-    finds="ceph-not-clean",
-    naming=("backfill_wait",),
-    site="small ceph",
+    finds="rebuild_time",
+    site="ceph with objectives",
     long=True,
 )
 def rebuild_too_slow(site: Site) -> None:

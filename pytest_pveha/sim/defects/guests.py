@@ -24,7 +24,7 @@ if TYPE_CHECKING:
         Catch(
             "suites/combined/test_during_recovery.py::test_a_second_node_is_lost_meanwhile",
             "rejected",
-            finds="downtime",
+            finds="late_recoveries",
             site="five nodes",
         ),
         Catch(

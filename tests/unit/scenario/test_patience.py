@@ -71,7 +71,7 @@ def test_a_wait_ends_early_only_if_healing_helps(wait, case, error, seconds):
 
 
 def test_a_guest_gets_its_whole_rto(wait):
-    assert wait(guests=[DB], rto=1800) == (NotMet, pytest.approx(1890, abs=5))
+    assert wait(guests=[DB], rto=1800) == (NotMet, pytest.approx(1910, abs=15))
 
 
 def test_an_rto_beyond_the_end_of_the_fault_rejects_nothing(wait):
@@ -82,7 +82,7 @@ def test_limits_follow_the_sites_token_boot_time_and_rto():
     observer, node = fake_observer(), fake_node("n1")
     observer.incident.settles, observer.boot_seconds["n1"] = 70.0, 420.0
     conditions = ha.membership_lost(node), ha.all_fenced(Nodes([node])), ha.online(node), ha.answering(Guests([DB]))
-    assert [patience_of(observer, 600).limit_of(one) for one in conditions] == [130, 355, 1245, 690]
+    assert [patience_of(observer, 600).limit_of(one) for one in conditions] == [130, 355, 1245, 1200]
 
 
 def test_a_condition_without_a_limit_needs_one_from_the_test():
