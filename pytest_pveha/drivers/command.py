@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-import subprocess
+import os
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import ClassVar, Literal
 
 from pytest_pveha.clock import Clock
-from pytest_pveha.errors import ProtocolError, PvehaError, TimedOut, Unreachable
+from pytest_pveha.errors import ProtocolError, PvehaError, Unreachable
 from pytest_pveha.handles.driver import PduDriver, Place
 from pytest_pveha.handles.pdu import FromNodes
 from pytest_pveha.inventory.base import Block
 from pytest_pveha.inventory.secrets import SecretRef
 from pytest_pveha.inventory.values import Argv, PositiveDuration
+from pytest_pveha.site_commands import run_command
 from pytest_pveha.wire import redaction
 
 
@@ -52,11 +53,16 @@ class Command(PduDriver):
         way = self.from_nodes
         from_nodes = None if way is None else FromNodes(way.on, way.status, place.login_file(way.secret), way.off or ())
         commands = {"off": self.off, "on": self.on, **({"status": self.status} if self.status else {})}
-        return CommandPdu(place.node, commands, self.timeout, place.clock, from_nodes)
+        own = [way.secret.source] if way is not None and way.secret is not None and way.secret.kind == "env" else []
+        return CommandPdu(place.node, commands, self.timeout, place.clock, from_nodes, own)
 
 
 class CommandPdu:
-    """The outlets of one node, switched by commands that this machine runs without a shell."""
+    """The outlets of one node, switched by commands that this machine runs without a shell.
+
+    Args:
+        variables: those with the PDU's own login. The commands get no other secret.
+    """
 
     def __init__(
         self,
@@ -65,8 +71,10 @@ class CommandPdu:
         timeout: float,
         clock: Clock,
         from_nodes: FromNodes | None = None,
+        variables: Sequence[str] = (),
     ) -> None:
         self.from_nodes = from_nodes
+        self._variables = variables
         self._node = node
         self._commands = commands
         self._timeout = timeout
@@ -85,27 +93,19 @@ class CommandPdu:
 
     def _run(self, verb: str) -> str:
         who = f"the PDU command {verb} of {self._node}"
+        login = {name: os.environ[name] for name in self._variables if name in os.environ}
         try:
-            process = subprocess.Popen(
-                self._commands[verb],
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.PIPE,
-                stderr=subprocess.PIPE,
-                text=True,
-            )
+            ended = run_command(self._commands[verb], self._clock.deadline(self._timeout), environment=login)
         except OSError as error:
             raise ProtocolError(f"{who} cannot be run: {error.strerror}; look at nodes.{self._node}.pdu") from None
-        with process:
-            try:
-                with self._clock.guard(self._clock.deadline(self._timeout), process.kill):
-                    out, err = process.communicate()
-                    if process.returncode < 0:
-                        raise ProtocolError(f"{who} was killed")
-            except TimedOut:
-                raise Unreachable(f"{who} did not end in {self._timeout:g} s; it may have been carried out") from None
-        if process.returncode != 0:
-            raise ProtocolError(f"{who} ended with status {process.returncode}: {self._without_login(err)[:200]}")
-        return out
+        if ended.status is None:
+            raise Unreachable(f"{who} did not end in {self._timeout:g} s; it may have been carried out")
+        if ended.status < 0:
+            raise ProtocolError(f"{who} was killed")
+        if ended.status:
+            said = self._without_login(ended.errors.decode(errors="replace"))
+            raise ProtocolError(f"{who} ended with status {ended.status}: {said[:200]}")
+        return ended.output.decode(errors="replace")
 
     def _without_login(self, output: str) -> str:
         """Return what the command wrote, without the login that it may repeat."""

@@ -7,11 +7,8 @@ Source: ClusterLabs/fence-agents 4.12.1, lib/fencing.py.py, ``_parse_input_stdin
 
 from __future__ import annotations
 
-import os
 import re
 import shutil
-import signal
-import subprocess
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -21,12 +18,13 @@ from xml.etree import ElementTree
 from pydantic import BeforeValidator, Field, WithJsonSchema, model_validator
 
 from pytest_pveha.clock import Clock, Deadline
-from pytest_pveha.errors import ProtocolError, SiteError, TimedOut, Unreachable
+from pytest_pveha.errors import ProtocolError, SiteError, Unreachable
 from pytest_pveha.handles.bmc import NOT_INSTALLED, Bmc, NodeCommands, PowerCommand, PowerOnly, PowerReading
 from pytest_pveha.handles.driver import BmcDriver, Place
 from pytest_pveha.handles.shell import quote
-from pytest_pveha.inventory.secrets import SecretRef, without_secrets
+from pytest_pveha.inventory.secrets import SecretRef
 from pytest_pveha.inventory.values import PositiveDuration
+from pytest_pveha.site_commands import Ended, run_command
 from pytest_pveha.wire import redaction
 
 OFF = 2
@@ -238,7 +236,7 @@ class AgentPower(PowerOnly):
         if self._suitable:
             return
         with suppress(ElementTree.ParseError):
-            metadata = ElementTree.fromstring(self._run("metadata", "action=metadata\n", deadline).stdout)
+            metadata = ElementTree.fromstring(self._run("metadata", "action=metadata\n", deadline).output)
             actions = {action.get("name") for action in metadata.iter("action")}
             if lacking := [action for action in ("status", "on", "off", "reboot") if action not in actions]:
                 raise ProtocolError(
@@ -264,49 +262,28 @@ class AgentPower(PowerOnly):
         plugs = [_line("plug", plug) for plug in self._plugs] or [""]
         return [f"action={step}\n{plug}" for step in actions for plug in plugs]
 
-    def _act(self, action: str, head: str, deadline: Deadline, good: tuple[int, ...] = (0,)) -> int:
+    def _act(self, action: str, head: str, deadline: Deadline, good: tuple[int, ...] = (0,)) -> int | None:
         done = self._run(action, redaction.Hidden(head + self._lines()), deadline)
-        if done.returncode in good:
-            return done.returncode
-        output = redaction.scrub((done.stderr or done.stdout).decode(errors="replace"))
+        if done.status in good:
+            return done.status
+        output = redaction.scrub((done.errors or done.output).decode(errors="replace"))
         said = " ".join(_LOGGED_AT.sub("", output).replace("Please use '-h' for usage", "").split())[-200:]
         raise ProtocolError(
-            f"{self._who}: {action} ended with status {done.returncode} ({said or 'it said nothing'}); check the "
+            f"{self._who}: {action} ended with status {done.status} ({said or 'it said nothing'}); check the "
             f"device, and its address and login in nodes.{self._node}.bmc"
         )
 
-    def _run(self, action: str, lines: str, deadline: Deadline) -> subprocess.CompletedProcess[bytes]:
-        # the agent dies with us (setpriv(1)): a late power-off must not follow the supervisor's power-on
-        tied = [setpriv, "--pdeathsig", "KILL"] if (setpriv := _installed("setpriv")) else []
+    def _run(self, action: str, lines: str, deadline: Deadline) -> Ended:
         try:
-            process = subprocess.Popen(
-                [*tied, _installed(self.program) or self.program],
-                stdin=subprocess.PIPE,
-                stdout=subprocess.PIPE,
-                stderr=subprocess.PIPE,
-                env=without_secrets(),
-                start_new_session=True,  # it can't prompt, and killing the group ends its helpers
-            )
+            ended = run_command([_installed(self.program) or self.program], deadline, text=lines)
         except OSError as error:
             raise ProtocolError(f"{self._who} cannot be run: {error.strerror}") from None
-
-        def kill() -> None:
-            if process.returncode is None:
-                with suppress(ProcessLookupError):
-                    os.killpg(process.pid, signal.SIGKILL)
-
-        with process:
-            try:
-                with self._clock.guard(deadline, kill):
-                    out, err = process.communicate(lines.encode())
-                    if process.returncode < 0:
-                        raise ProtocolError(f"{self._who} was killed during {action}")
-            except TimedOut:
-                unsure = "; it may have been carried out" if action in _ACTIONS.values() else ""
-                raise Unreachable(f"{self._who}: {action} did not end in time{unsure}") from None
-            finally:
-                kill()
-        return subprocess.CompletedProcess(self.program, process.returncode, out, err)
+        if ended.status is None:
+            unsure = "; it may have been carried out" if action in _ACTIONS.values() else ""
+            raise Unreachable(f"{self._who}: {action} did not end in time{unsure}")
+        if ended.status < 0:
+            raise ProtocolError(f"{self._who} was killed during {action}")
+        return ended
 
 
 def _installed(program: str) -> str | None:

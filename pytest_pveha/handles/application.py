@@ -11,9 +11,9 @@ from pathlib import Path
 from pytest_pveha.clock import READ, Clock, Deadline
 from pytest_pveha.errors import ProtocolError, SiteError, TimedOut, Unreachable
 from pytest_pveha.handles.port_probe import OURS
+from pytest_pveha.site_commands import run_command
 from pytest_pveha.wire.name_lookup import known
 from pytest_pveha.wire.ping import pinged
-from pytest_pveha.wire.probe_command import run_until
 from pytest_pveha.wire.tcp import reason
 from pytest_pveha.wire.web_page import WebPage, get_page, server
 
@@ -116,7 +116,8 @@ class Client:
         with self._next:
             self._running.acquire()
         try:
-            ended = run_until([self.words[0], *arguments], self.folder, clock.deadline(self.timeout))
+            deadline = clock.deadline(self.timeout)
+            ended = run_command([self.words[0], *arguments], deadline, folder=self.folder, children="kill")
         except OSError as error:
             raise SiteError(f"{program} can't be run on this machine ({reason(error)})") from None
         finally:
@@ -129,7 +130,8 @@ class Client:
             raise SiteError(f"{program} ended with status {ended.status}: a program that it needs can't be run")
         if ended.status not in self.expect:
             return f"{program} ended with status {ended.status}"
-        return "" if self.contains.encode() in ended.output else f"the output of {program} lacks the expected text"
+        said = ended.output + ended.errors
+        return "" if self.contains.encode() in said else f"the output of {program} lacks the expected text"
 
 
 @dataclass(frozen=True, slots=True)

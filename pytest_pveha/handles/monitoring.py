@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import os
 import re
-import tempfile
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache, partial
@@ -14,11 +12,11 @@ from pytest_pveha.clock import Clock
 from pytest_pveha.errors import ProtocolError, Unreachable, printable
 from pytest_pveha.inventory import Inventory, InventoryFile
 from pytest_pveha.inventory.rules import named_switches
+from pytest_pveha.site_commands import LARGEST_OUTPUT, run_command
 from pytest_pveha.terms.alerts import DEVICE
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.wire.alertmanager import Alert as Alert
 from pytest_pveha.wire.alertmanager import Alertmanager, epoch_seconds
-from pytest_pveha.wire.probe_command import LARGEST_OUTPUT, run_until
 from pytest_pveha.wire.tls import Trust
 from pytest_pveha.wire.web_page import server
 
@@ -55,12 +53,11 @@ class AlertCommand:
         return Alert(name, name, text, started)
 
     def _output(self) -> str:
-        with tempfile.TemporaryFile() as errors:
-            try:
-                ended = run_until(self.words, self.folder, self.clock.deadline(self.timeout), errors=errors)
-            except OSError as error:
-                raise ProtocolError(f"{self} can't be started: {error.strerror}; check alerts.command") from None
-            said = printable(" ".join(os.pread(errors.fileno(), 4096, 0).decode(errors="replace").split()))[:200]
+        try:
+            ended = run_command(self.words, self.clock.deadline(self.timeout), folder=self.folder, children="kill")
+        except OSError as error:
+            raise ProtocolError(f"{self} can't be started: {error.strerror}; check alerts.command") from None
+        said = printable(" ".join(ended.errors.decode(errors="replace").split()))[:200]
         if ended.status is None:
             raise Unreachable(f"{self} didn't end in {self.timeout:g} s")
         if ended.status:

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import subprocess
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from types import MappingProxyType
 
 from pytest_pveha.clock import Clock
-from pytest_pveha.errors import ProtocolError, TimedOut, Unreachable
-from pytest_pveha.inventory.secrets import without_secrets
+from pytest_pveha.errors import ProtocolError, Unreachable
+from pytest_pveha.site_commands import run_command
 
 CALL = 30.0
 """Seconds allowed for a command that tells people something."""
@@ -64,23 +63,13 @@ def call(
         Unreachable: the command didn't end in time.
     """
     try:
-        process = subprocess.Popen(
-            list(words),
-            stdin=subprocess.PIPE,
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.PIPE,
-            text=True,
-            env={**without_secrets(), **environment},
-        )
+        ended = run_command(words, clock.deadline(CALL), text=text, environment=environment, children="leave")
     except OSError as error:
         raise ProtocolError(f"{what} can't be started: {words[0]}: {error.strerror}; look at {key}") from None
-    with process:
-        try:
-            with clock.guard(clock.deadline(CALL), process.kill):
-                _, err = process.communicate(text)
-                if process.returncode < 0:
-                    raise ProtocolError(f"{what} was killed")
-        except TimedOut:
-            raise Unreachable(f"{what} did not end in {CALL:g} s") from None
-    if process.returncode != 0:
-        raise ProtocolError(f"{what} ended with status {process.returncode}: {' '.join(err.split())[:200]}")
+    if ended.status is None:
+        raise Unreachable(f"{what} did not end in {CALL:g} s")
+    if ended.status < 0:
+        raise ProtocolError(f"{what} was killed")
+    if ended.status:
+        said = " ".join(ended.errors.decode(errors="replace").split())
+        raise ProtocolError(f"{what} ended with status {ended.status}: {said[:200]}")

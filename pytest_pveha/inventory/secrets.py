@@ -7,11 +7,8 @@ Inventories are mailed, printed and kept with the evidence, so they only name th
 from __future__ import annotations
 
 import os
-import select
 import shlex
-import signal
 import stat
-import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -23,18 +20,11 @@ from pydantic_core import CoreSchema, core_schema
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import InventoryError
 from pytest_pveha.inventory.document import shown
+from pytest_pveha.site_commands import SECRET_VARIABLES, run_command
 
 FORMS: Final = "env:NAME, file:PATH (mode 0600) or cmd:COMMAND"
 COMMAND_SECONDS: Final = 30.0
 MAX_SECRET: Final = 64 * 1024
-
-_VARIABLES = {"PVEHA_TOKEN_SECRET", "PVEHA_BMC_PASSWORD"}
-"""Environment variables with secrets: the usual two, and each one that a reference has named in this process."""
-
-
-def without_secrets() -> dict[str, str]:
-    """Return our environment without the inventory's secrets, for programs that don't need them."""
-    return {name: value for name, value in os.environ.items() if name not in _VARIABLES}
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -64,7 +54,7 @@ class SecretRef:
             except ValueError:
                 raise ValueError("has an open quote after cmd:; expected a command line, run without a shell") from None
         if kind == "env":
-            _VARIABLES.add(source)
+            SECRET_VARIABLES.add(source)
         return cls(kind, source)
 
     @classmethod
@@ -161,53 +151,19 @@ class SecretRef:
             os.close(descriptor)
 
     def _from_command(self, base: Path) -> bytes:
+        deadline = LiveClock().deadline(COMMAND_SECONDS)
         try:
-            process = subprocess.Popen(
-                shlex.split(self.source),
-                cwd=base,
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.PIPE,
-                stderr=subprocess.DEVNULL,
-                # its own session: it can't prompt on a terminal, and all its children end with it
-                start_new_session=True,
-            )
-        except (OSError, ValueError) as error:
-            why = error.strerror if isinstance(error, OSError) else "not a usable command line"
-            raise self._refused(f"cannot be started: {why}; check the command, it is run without a shell") from None
-        try:
-            raw, status = self._outcome(process)
-        except BaseException:
-            # not reaped yet, so the process group still exists
-            os.killpg(process.pid, signal.SIGKILL)
-            process.wait()
-            raise
-        if status:
+            ended = run_command(shlex.split(self.source), deadline, folder=base, children="leave", at_most=MAX_SECRET)
+        except OSError as error:
+            raise self._refused(
+                f"cannot be started: {error.strerror}; check the command, it is run without a shell"
+            ) from None
+        if ended.status is None and len(ended.output) <= MAX_SECRET:
+            raise self._refused(f"did not end within {COMMAND_SECONDS:g} s; run it by hand to see what it waits for")
+        if status := ended.status:
             how = f"exit status {status}" if status > 0 else f"signal {-status}"
             raise self._refused(f"ended with {how}; run it by hand to see why (its output is not shown here)")
-        return raw
-
-    def _outcome(self, process: subprocess.Popen[bytes]) -> tuple[bytes, int]:
-        """Return the command's output and exit status, within the limits of time and size."""
-        deadline = LiveClock().deadline(COMMAND_SECONDS)
-        raw = bytearray()
-        assert process.stdout is not None
-        with process.stdout as out:
-            while True:
-                if not select.select([out], [], [], deadline.remaining())[0]:
-                    raise self._refused(
-                        f"did not end within {COMMAND_SECONDS:g} s; run it by hand to see what it waits for"
-                    )
-                block = os.read(out.fileno(), MAX_SECRET)
-                raw += block
-                if not block:
-                    break
-                if len(raw) > MAX_SECRET:
-                    raise self._refused(f"gives more than {MAX_SECRET // 1024} KiB; expected a secret")
-        try:
-            return bytes(raw), process.wait(deadline.remaining())
-        except subprocess.TimeoutExpired:
-            what = f"did not end within {COMMAND_SECONDS:g} s; run it by hand to see what it waits for"
-            raise self._refused(what) from None
+        return ended.output
 
     @classmethod
     def __get_pydantic_core_schema__(cls, source: Any, handler: GetCoreSchemaHandler) -> CoreSchema:

@@ -6,7 +6,7 @@ import subprocess
 
 from pytest_pveha.clock import Clock, Deadline
 from pytest_pveha.errors import ProtocolError
-from pytest_pveha.inventory.secrets import without_secrets
+from pytest_pveha.site_commands import without_secrets
 
 _ANSWERED, _SILENT = 0, 1
 """ping(8): status 1 if no reply came, 2 on any other error."""

@@ -18,10 +18,10 @@ from dataclasses import asdict
 from typing import Any, Protocol
 
 from pytest_pveha.clock import SECOND, Clock, LiveClock
-from pytest_pveha.inventory.secrets import without_secrets
 from pytest_pveha.observe.watchers.sampler import FAST, SLOW, PortTarget, Sampler
 from pytest_pveha.record.journal import Write
 from pytest_pveha.record.kinds import Note
+from pytest_pveha.site_commands import without_secrets
 
 FIRST = -10
 """The child's priority (setpriority(2))."""

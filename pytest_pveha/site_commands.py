@@ -1,0 +1,155 @@
+"""The one way to run a command that the inventory names: on this machine, without a shell, for a limited time."""
+
+from __future__ import annotations
+
+import os
+import select
+import signal
+import subprocess
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from types import MappingProxyType
+from typing import Literal
+
+from pytest_pveha.clock import Deadline
+
+LARGEST_OUTPUT = 256 * 1024
+"""The most bytes that are kept of standard output, and of standard error."""
+
+SECRET_VARIABLES = {"PVEHA_TOKEN_SECRET", "PVEHA_BMC_PASSWORD"}
+"""Environment variables with secrets: the usual two, and each one that an inventory has named in this process."""
+
+_LOOK = 0.01
+"""Seconds between two checks whether a command has ended. Its output's end doesn't tell: a child may keep that open."""
+
+_KILLER = 'read group && { read nothing; kill -s KILL -- "-$group"; }'
+"""Reads the id of a process group, and kills that group when its input ends."""
+
+Children = Literal["kill", "wait", "leave"]
+"""What becomes of a command's children when it has ended. ``kill``: they are killed at once. ``wait``: they are killed
+when they have closed its output. ``leave``: those that have closed its output run on, as a mailer does."""
+
+
+@dataclass(frozen=True, slots=True)
+class Ended:
+    """How a command ended."""
+
+    status: int | None
+    """Negative for a signal; None if we had to kill it."""
+    output: bytes
+    errors: bytes
+
+
+def without_secrets() -> dict[str, str]:
+    """Return our environment without the inventory's secrets."""
+    return {name: value for name, value in os.environ.items() if name not in SECRET_VARIABLES}
+
+
+def run_command(
+    words: Sequence[str],
+    deadline: Deadline,
+    *,
+    folder: Path | None = None,
+    text: str = "",
+    environment: Mapping[str, str] = MappingProxyType({}),
+    children: Children = "wait",
+    at_most: int | None = None,
+) -> Ended:
+    """Run the command. Its whole process group is killed at the deadline, by any exception, and if we are killed.
+
+    Args:
+        folder: where it runs; default: where we do.
+        text: its standard input.
+        environment: what it gets besides our environment without secrets.
+        at_most: kill it when it has printed more bytes than that.
+
+    Raises:
+        OSError: it can't be started.
+    """
+    pipe = subprocess.PIPE
+    with (
+        _killer() as kill_if_we_die,
+        subprocess.Popen(
+            words,
+            cwd=folder,
+            stdin=pipe,
+            stdout=pipe,
+            stderr=pipe,
+            bufsize=0,
+            env={**without_secrets(), **environment},
+            start_new_session=True,  # it can't prompt, and Ctrl-C neither looks like an outage nor ends a power-on
+        ) as process,
+    ):
+        in_time = False
+        try:
+            kill_if_we_die(process.pid)
+            in_time, output, errors = _follow(process, text.encode(errors="replace"), deadline, children, at_most)
+        finally:
+            if not (in_time and children == "leave"):
+                with suppress(ProcessLookupError, PermissionError):  # it isn't reaped yet, so the group is its own
+                    os.killpg(process.pid, signal.SIGKILL)
+    return Ended(process.returncode if in_time else None, output, errors)
+
+
+@contextmanager
+def _killer() -> Iterator[Callable[[int], object]]:
+    """Yield a function that names a process group, which is killed if we die while this is open.
+
+    Otherwise the late power-off of a killed run could follow the supervisor's power-on.
+    """
+    with subprocess.Popen(
+        ["/bin/sh", "-c", _KILLER],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.DEVNULL,
+        bufsize=0,
+        env={},
+        start_new_session=True,
+    ) as killer:
+        assert killer.stdin is not None
+        write = killer.stdin.write
+        try:
+            yield lambda group: write(b"%d\n" % group)
+        finally:
+            killer.kill()
+
+
+def _follow(
+    process: subprocess.Popen[bytes], text: bytes, deadline: Deadline, children: Children, at_most: int | None
+) -> tuple[bool, bytes, bytes]:
+    """Feed the process, and return whether it ended within its limits, its output and its errors. Doesn't reap it."""
+    assert process.stdin is not None
+    assert process.stdout is not None
+    assert process.stderr is not None
+    output, errors, pipes = bytearray(), bytearray(), select.poll()
+    unfinished = {process.stdout.fileno(): output, process.stderr.fileno(): errors}
+    for descriptor in unfinished:
+        pipes.register(descriptor, select.POLLIN)
+    os.set_blocking(process.stdin.fileno(), False)
+    pipes.register(process.stdin, select.POLLOUT)
+    while True:
+        ended = os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) is not None
+        at_once = ended and (children == "kill" or not unfinished)
+        for descriptor, _ in pipes.poll(0 if at_once else 1000 * _LOOK):
+            if descriptor not in unfinished:
+                if not (text := _unsent(descriptor, text)):
+                    pipes.unregister(descriptor)
+                    process.stdin.close()
+            elif block := os.read(descriptor, LARGEST_OUTPUT):
+                unfinished[descriptor] += block[: LARGEST_OUTPUT - len(unfinished[descriptor])]
+            else:
+                pipes.unregister(descriptor)
+                del unfinished[descriptor]
+        over = at_once or (ended and not unfinished)
+        if over or deadline.expired() or (at_most is not None and len(output) > at_most):
+            return over, bytes(output), bytes(errors)
+
+
+def _unsent(descriptor: int, text: bytes) -> bytes:
+    """Write what fits into the pipe, and return the rest; nothing if nobody reads it."""
+    try:
+        return text[os.write(descriptor, text) :]
+    except BrokenPipeError:
+        return b""
