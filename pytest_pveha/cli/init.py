@@ -175,6 +175,7 @@ class _Site:
 
     def offer_signing_key(self, draft: Draft, inventory: Path) -> None:
         """Create a key that signs the evidence, if the user wants one. A key of an earlier attempt is kept."""
+        from pytest_pveha.describe.files import keep_out_of_git
         from pytest_pveha.evidence import sshsig
 
         if self.options.no_questions or not confirm("Create a key that signs the evidence of each run?"):
@@ -185,6 +186,7 @@ class _Site:
         while not sshsig.is_identity(signer := ask("Who signs, usually an e-mail address", proposed)):
             say("Use letters, digits and @ . _ + - only.")
         key = inventory.with_suffix(".signing-key")
+        keep_out_of_git(key)
         with suppress(FileExistsError):
             sshsig.throwaway_key(key, signer)
         draft.put("evidence", "signing_key", value=f"file:{key.name}")
@@ -218,13 +220,14 @@ class _Site:
 
     def _kept(self, name: str, secret: str) -> str:
         """Write a typed secret to a file that only we may read, and return its reference."""
-        from pytest_pveha.describe.files import write_new
+        from pytest_pveha.describe.files import keep_out_of_git, write_new
 
         if not secret:
             raise UsageError("the answer is empty, and the site can't be read without it")
         path = self._secret(name)
+        keep_out_of_git(path)
         write_new(path, f"{secret}\n", 0o600)
-        say(f"written to {path}, for your user alone")
+        say(f"written to {path}, for your user alone, and listed in .gitignore")
         return f"file:{path.name}"
 
     def _certificate(self, host: str, port: int) -> str:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import re
 from collections.abc import Iterator, Mapping
 from difflib import SequenceMatcher
 from io import StringIO
@@ -75,6 +77,26 @@ def write_new(path: Path, text: str, mode: int = 0o644) -> None:
         raise UsageError(f"{path}: exists already, and no file is overwritten") from None
     except OSError as error:
         raise UsageError(f"{path}: cannot be written: {error.strerror}") from None
+
+
+def keep_out_of_git(secret: Path) -> None:
+    """Add the file to the ``.gitignore`` beside it, unless it is listed. Call it before the secret is written.
+
+    Raises:
+        UsageError: that file can't be written.
+    """
+    path = secret.with_name(".gitignore")
+    pattern = b"/" + re.sub(rb"[\\*?\[ ]", rb"\\\g<0>", os.fsencode(secret.name))  # gitignore(5)
+    try:
+        before = path.read_bytes() if path.exists() else b""
+        if pattern not in before.splitlines():
+            with path.open("ab") as file:
+                file.write(b"\n" * (before[-1:] not in (b"", b"\n")) + pattern + b"\n")
+    except OSError as error:
+        raise UsageError(
+            f"{path}: cannot be written ({error.strerror}), so git would take the secret {secret.name}; make it "
+            "writable, or name another folder with --output"
+        ) from None
 
 
 def replace(path: Path, text: str) -> None:

@@ -21,7 +21,7 @@ AGAIN = 5.0
 
 
 class ClusterHold:
-    """A lease on the cluster's nodes, which is taken before the first destructive test."""
+    """A lease on the cluster's nodes, which is taken before the first destructive test, or before an update."""
 
     def __init__(self, inventory: InventoryFile, site: Site, run: str) -> None:
         self._inventory = inventory

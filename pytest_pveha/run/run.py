@@ -198,6 +198,8 @@ class Run:
                 f"the site answers for cluster {self.found.cluster!r}, the inventory is for "
                 f"{self.declared.model.cluster.name!r}: wrong endpoint, or wrong inventory. Nothing was touched."
             )
+        if plan.scope == WATCH:
+            self._hold_for_update()
         self._permission = Permission(self.declared, self.found)
         self.guard = Guard(self.declared, self.observer, self._permission, plan.history)
         with self._shared.open():
@@ -230,6 +232,14 @@ class Run:
         earlier, restores = EarlierRuns.from_json(plan.history.to_json()), proven_restores(self.declared, plan.history)
         HistoryLine(earlier, Provable.each(plan.wanted), restores).write_to(journal.write)
         SnapshotLine("found", self.found.to_json()).write_to(journal.write)
+
+    def _hold_for_update(self) -> None:
+        """Keep an update and the faults of other users apart. A watch needs no SSH, so it can do without the lease."""
+        assert self._hold is not None
+        try:
+            self._hold.take()
+        except SiteError as error:
+            self.tell("", f"warning: make sure that nobody tests this site during the update: {error}")
 
     def _read_versions(self) -> dict[str, str]:
         site = self.site
@@ -453,7 +463,7 @@ class Run:
         return (
             self.unrecorded
             or self._simulator_fails()
-            or (self._stop_requests.typed_here() if self.asked.scope == WATCH else self._stop_requests.reason())
+            or (self._stop_requests.typed() if self.asked.scope == WATCH else self._stop_requests.reason())
             or (hold.lost() if hold is not None else None)
         )
 

@@ -40,12 +40,12 @@ class StopRequests:
 
     def reason(self) -> str | None:
         """Return why the run is to end now; None while it may go on."""
-        return self.typed_here() or self._window_ends() or self._asked_on_a_node()
+        return self.typed() or self._window_ends()
 
-    def typed_here(self) -> str | None:
-        """Return the same for a run that needs no consent, and of which the nodes know nothing."""
+    def typed(self) -> str | None:
+        """Return the same for a run that needs no consent."""
         here = self._lease.stop_asked()
-        return None if here is None else _typed(here)
+        return self._asked_on_a_node() if here is None else _typed(here)
 
     def _window_ends(self) -> str | None:
         consent, left = self._inventory.model.consent, time_for_tests(self._inventory)
