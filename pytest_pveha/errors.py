@@ -99,6 +99,10 @@ class Unnamed(SiteError):
         super().__init__(f"the inventory does not name node {node}, so it cannot be asked; add nodes.{node}")
 
 
+class PartlyUndone(SiteError):
+    """A part of an undo failed that no look at the site would miss, such as a node's second outlet."""
+
+
 class FaultError(PvehaError):
     """A fault couldn't be handled as planned."""
 

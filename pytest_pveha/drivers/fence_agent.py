@@ -30,6 +30,9 @@ from pytest_pveha.wire import redaction
 OFF = 2
 """The exit status of ``status`` for a machine without power."""
 
+TRIES = 3
+"""How often a reset tries to switch each of several outlets on again."""
+
 _ACTIONS: Mapping[PowerCommand, str] = {"on": "on", "off": "off", "reset": "reboot", "cycle": "reboot"}
 _OWN_KEYS = {
     **dict.fromkeys(("ip", "ipaddr"), "address"),
@@ -175,8 +178,16 @@ class AgentPower(PowerOnly):
         """Return whether the machine has power. With several outlets, it has if any of them is on."""
         self._check_metadata(deadline)
         asked = self._clock.now()
-        on = any(self._act("status", head, deadline, good=(0, OFF)) != OFF for head in self._calls("status"))
-        return PowerReading(on, asked, self._clock.now(), self.program)
+        lit, errors = list[str](), list[SiteError]()
+        for plug, head in zip(self._plugs or [""], self._calls("status"), strict=True):
+            try:
+                lit += [plug] * (self._act("status", head, deadline, good=(0, OFF)) != OFF)
+            except SiteError as error:
+                errors.append(error)
+        if errors and not lit:
+            raise errors[0]
+        dark = tuple(plug for plug in self._plugs if plug not in lit) if len(self._plugs) > 1 else ()
+        return PowerReading(bool(lit), asked, self._clock.now(), self.program, dark)
 
     fresh_power_state = power_state
 
@@ -188,10 +199,14 @@ class AgentPower(PowerOnly):
             self._check_metadata(deadline)
         action, errors = _ACTIONS[command], list[SiteError]()
         for head in self._calls(action):  # one dead outlet must not keep the others off
-            try:
-                self._act(action, head, self._clock.deadline(max(self._timeout, deadline.remaining())))
-            except SiteError as error:
-                errors.append(error)
+            # a machine boots on one of its outlets, so after a reset nobody would miss the other
+            tries = TRIES if action == "reboot" and head.startswith("action=on\n") else 1
+            for left in reversed(range(tries)):
+                try:
+                    self._act(action, head, self._clock.deadline(max(self._timeout, deadline.remaining())))
+                    break
+                except SiteError as error:
+                    errors += [error] * (not left)
         if errors:
             raise errors[0]
 

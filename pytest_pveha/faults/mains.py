@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass
 
-from pytest_pveha.errors import PreflightRefused, SiteError
+from pytest_pveha.errors import PartlyUndone, PreflightRefused, SiteError
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, Reach, Undo
 from pytest_pveha.faults.news import POWER_LOST
-from pytest_pveha.faults.power import BMC, TRIES, rescuers
+from pytest_pveha.faults.power import BMC, TRIES, lacks_power, rescuers
 from pytest_pveha.faults.repairs import note_repair
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
 from pytest_pveha.handles.node import Node
@@ -98,7 +99,7 @@ class MainsCut(Fault):
         return yes(answer.saw, None if missed is None else (0, missed[1]))
 
     def heal(self, observer: Observer) -> None:
-        self._pdu(observer).switch("on")
+        outlets_on(observer, self.node, self._pdu(observer))
         switch_on(observer, observer.site.nodes[self.node])
 
     def healed(self, observer: Observer) -> Answer:
@@ -164,10 +165,36 @@ def note_bmc(observer: Observer, node: Node) -> str:
     return chassis
 
 
+def outlets_on(observer: Observer, node: str, pdu: Pdu) -> None:
+    """Switch the node's outlets on. A node runs on one of two, so only the PDU can tell that all are on.
+
+    Raises:
+        PartlyUndone: each try failed, and the PDU doesn't say that they are on.
+    """
+    errors: list[SiteError] = []
+    for _ in range(TRIES):
+        try:
+            pdu.switch("on")
+            break
+        except SiteError as error:
+            errors.append(error)
+    else:
+        if not _says_on(pdu):  # some PDUs refuse to switch an outlet on that is on
+            raise PartlyUndone(str(errors[-1])) from errors[-1]
+    if errors:
+        note_repair(observer, f"the outlets of {node} were switched on again, because {errors[0]}")
+
+
+def _says_on(pdu: Pdu) -> bool:
+    with suppress(SiteError):
+        return pdu.state() == "on"
+    return False
+
+
 def switch_on(observer: Observer, node: Node) -> None:
     """Switch the node on at its BMC if that says off. Does nothing without a BMC."""
     clock = observer.site.clock
-    if node.bmc is not None and not node.bmc.power_state(clock.deadline(BMC)).on:
+    if node.bmc is not None and not node.bmc.power_state(clock.deadline(BMC)).wholly_on:
         node.bmc.set_power("on", clock.deadline(BMC))
         note_repair(observer, f"{node.name} was off when it had mains again, so it was switched on by its BMC")
 
@@ -177,5 +204,5 @@ def has_mains(observer: Observer, node: Node) -> Answer:
     if node.bmc is None:
         open_ports = answering(observer.site.clock, node.addresses)
         return yes(f"{node.name} responds again") if open_ports else no(f"{node.name} responds nowhere yet")
-    on = node.bmc.fresh_power_state(observer.site.clock.deadline(BMC)).on
-    return yes(f"the BMC of {node.name} says on") if on else no(f"the BMC of {node.name} says off")
+    reading = node.bmc.fresh_power_state(observer.site.clock.deadline(BMC))
+    return yes(f"the BMC of {node.name} says on") if reading.wholly_on else lacks_power(node.name, reading)

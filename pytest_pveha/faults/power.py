@@ -125,8 +125,8 @@ class PowerCut(Fault):
             clock.sleep(pause)
             reading = bmc_of(observer.site.nodes[self.node]).fresh_power_state(clock.deadline(BMC))
             note_chassis(observer, self.node, reading)
-            if not reading.on:
-                return no(f"the BMC of {self.node} says off")
+            if not reading.wholly_on:
+                return lacks_power(self.node, reading)
         return yes(f"the BMC of {self.node} says on, twice")
 
 
@@ -153,6 +153,13 @@ def rescuers(site: Site, victim: str) -> list[str]:
 
 def note_chassis(observer: Observer, node: str, reading: PowerReading) -> None:
     observer.note(f"chassis/{node}", "on" if reading.on else "off", reading.asked_at, reading.answered_at, "bmc")
+
+
+def lacks_power(node: str, reading: PowerReading) -> Answer:
+    """Return the answer for a reading that isn't wholly on."""
+    if reading.on:
+        return no(f"{node} has power, but its outlet {', '.join(reading.dark_outlets)} isn't seen on")
+    return no(f"the BMC of {node} says off")
 
 
 def bmc_of(node: Node) -> Bmc:

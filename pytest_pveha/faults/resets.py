@@ -13,6 +13,7 @@ from contextlib import suppress
 from pytest_pveha.clock import SECOND, Instant
 from pytest_pveha.errors import PreflightRefused, ProtocolError, SiteError, Unreachable
 from pytest_pveha.faults.fault import DeadMan, Undo
+from pytest_pveha.faults.mains import outlets_on
 from pytest_pveha.faults.repairs import note_repair
 from pytest_pveha.faults.safety.dead_man import ACT, acted, kept_of
 from pytest_pveha.handles.bmc import Bmc
@@ -189,7 +190,7 @@ def _reset(observer: Observer, node: Node, tag: str) -> str:
             node.pdu.switch("off")
             clock.sleep(OFF)
         finally:  # a command that failed may have been carried out
-            node.pdu.switch("on")
+            outlets_on(observer, node.name, node.pdu)
         return "its PDU switched it off and on"
     if node.operator is not None:
         text = f"unless it has started again, press the reset button of {node.name} or switch it off and on."

@@ -11,10 +11,19 @@ from ipaddress import ip_address, ip_network
 from typing import Literal
 
 from pytest_pveha.clock import READ, Instant
-from pytest_pveha.errors import PreflightRefused, SiteError
+from pytest_pveha.errors import PartlyUndone, PreflightRefused, SiteError
 from pytest_pveha.faults import rules
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, GuestLoss, QuorumLoss, Reach, Undo
-from pytest_pveha.faults.mains import BMC_BOOTS, MainsCut, dark_bmc, has_left, has_mains, note_bmc, switch_on
+from pytest_pveha.faults.mains import (
+    BMC_BOOTS,
+    MainsCut,
+    dark_bmc,
+    has_left,
+    has_mains,
+    note_bmc,
+    outlets_on,
+    switch_on,
+)
 from pytest_pveha.faults.network import (
     KNET,
     Partition,
@@ -26,9 +35,20 @@ from pytest_pveha.faults.network import (
     remove_rules,
 )
 from pytest_pveha.faults.news import BOOTS, FENCED, ISOLATED, LINK_LOST, POWER_LOST, News
-from pytest_pveha.faults.power import BMC, LINGERING, TRIES, TWICE, PowerCut, bmc_of, note_chassis, rescuers
+from pytest_pveha.faults.power import (
+    BMC,
+    LINGERING,
+    TRIES,
+    TWICE,
+    PowerCut,
+    bmc_of,
+    lacks_power,
+    note_chassis,
+    rescuers,
+)
 from pytest_pveha.faults.verbs import TRIAL_GRACE, TRIAL_LIMIT, Broken, Faults, FaultScenario, in_force, verb
 from pytest_pveha.handles import corosync
+from pytest_pveha.handles.bmc import PowerReading
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import Node
@@ -151,9 +171,12 @@ class RoomPowerCut(Fault):
                 return answer
         for pause in (0.0, LINGERING):
             observer.site.clock.sleep(pause)
-            on = self._on(observer)
-            if off := [name for name in self._by_bmc if name not in on]:
+            readings = self._readings(observer)
+            if off := [name for name in self._by_bmc if not readings[name].on]:
                 return no(f"the BMC of {', '.join(off)} says off")
+            for name in self._by_bmc:
+                if not readings[name].wholly_on:
+                    return lacks_power(name, readings[name])
         return yes(f"{', '.join(self.nodes)} have power again")
 
     def _note_outlets(self, observer: Observer) -> None:
@@ -169,7 +192,12 @@ class RoomPowerCut(Fault):
             observer.note(f"chassis/{name}", *seen, "tcp")
 
     def _on(self, observer: Observer) -> list[str]:
-        """Return the nodes whose BMC says on. Asks all at the same time, and records the answers."""
+        """Return the nodes whose BMC says on."""
+        readings = self._readings(observer)
+        return [name for name in self._by_bmc if readings[name].on]
+
+    def _readings(self, observer: Observer) -> dict[str, PowerReading]:
+        """Ask all BMCs at the same time, and record the answers."""
         clock = observer.site.clock
         readings = {}
 
@@ -179,7 +207,7 @@ class RoomPowerCut(Fault):
         _beside(observer, self._by_bmc, ask)
         for name in self._by_bmc:
             note_chassis(observer, name, readings[name])
-        return [name for name in self._by_bmc if readings[name].on]
+        return readings
 
 
 @verb
@@ -283,7 +311,10 @@ class FeedCut(Fault):
         pdu = observer.site.nodes[name].pdu
         if pdu is None:
             raise SiteError(f"node {name} has no PDU in the inventory; add nodes.{name}.pdu")
-        pdu.switch(word)
+        if word == "on":
+            outlets_on(observer, name, pdu)
+        else:
+            pdu.switch(word)
 
 
 @verb
@@ -610,7 +641,7 @@ def _beside(observer: Observer, names: Sequence[str], act: Callable[[Node], None
 
 
 def _all(acts: Iterable[Callable[[], None]]) -> None:
-    """Do each, even if others fail. Raises the first SiteError at the end."""
+    """Do each, even if others fail. Raises the first SiteError at the end; a PartlyUndone before any other."""
     failed: list[SiteError] = []
     for act in acts:
         try:
@@ -618,4 +649,4 @@ def _all(acts: Iterable[Callable[[], None]]) -> None:
         except SiteError as error:
             failed.append(error)
     if failed:
-        raise failed[0]
+        raise min(failed, key=lambda error: not isinstance(error, PartlyUndone))

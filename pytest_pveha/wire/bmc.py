@@ -24,6 +24,13 @@ class PowerReading:
     asked_at: Instant
     answered_at: Instant
     via: str
+    dark_outlets: tuple[str, ...] = ()
+    """The machine's outlets that weren't seen on, if it has several."""
+
+    @property
+    def wholly_on(self) -> bool:
+        """Whether the machine is on, and all its outlets are."""
+        return self.on and not self.dark_outlets
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,6 +15,7 @@ from pytest_pveha.errors import (
     HealFailed,
     NoEffect,
     NotMet,
+    PartlyUndone,
     PreflightRefused,
     SiteError,
     StopAsked,
@@ -25,7 +26,7 @@ from pytest_pveha.faults.fault import Danger, Fault, Reach, planned
 from pytest_pveha.faults.repairs import note_repair
 from pytest_pveha.faults.safety.dead_man import GRACE, Armed, DeadMen, Fired
 from pytest_pveha.faults.safety.sentinel import Sentinel
-from pytest_pveha.observe.answer import cant_tell
+from pytest_pveha.observe.answer import cant_tell, no
 from pytest_pveha.observe.boots import boot_time, learn_boot_times
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer, View
@@ -328,6 +329,10 @@ class _Patience:
         return (self._observer.site.clock.now().mono - self._advanced) / SECOND
 
 
+def _never(name: str, why: str) -> Condition:
+    return Condition(name, lambda observer: no(why))
+
+
 def heal(fault: Fault, name: str, observer: Observer, dead_men: DeadMen) -> list[Fired]:
     """Heal the fault until that is seen, and disarm its dead-men. Return those that may have acted before.
 
@@ -342,7 +347,7 @@ def heal(fault: Fault, name: str, observer: Observer, dead_men: DeadMen) -> list
         FaultHeal(name).write_to(observer.write)
         patience, repeated = _Patience(fault, observer), False
         while True:
-            last = ""
+            last, undone = "", Condition(f"{name} healed", fault.healed)
             try:
                 fault.heal(observer)
                 if patience.stalled:
@@ -350,10 +355,12 @@ def heal(fault: Fault, name: str, observer: Observer, dead_men: DeadMen) -> list
             except Unnamed as error:  # trying again doesn't help
                 last = str(error)
                 break
+            except PartlyUndone as error:
+                last, undone = str(error), _never(undone.name, str(error))
             except SiteError as error:
                 last = str(error)
             try:
-                met = wait_until(Condition(f"{name} healed", fault.healed), HEAL_WITHIN, observer, every=2)
+                met = wait_until(undone, HEAL_WITHIN, observer, every=2)
             except (NotMet, WaitTimeout) as error:
                 last = last or str(error)
                 patience.look()
