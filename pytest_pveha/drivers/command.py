@@ -43,7 +43,7 @@ class Command(PduDriver):
     on: Argv
     """Switches them on again."""
     status: Argv | None = None
-    """Prints `on` or `off`."""
+    """Prints `off`, or `on` if all outlets are on."""
     timeout: PositiveDuration = 30.0
     """How long each command may take."""
     from_nodes: PduFromNodes | None = None

@@ -14,6 +14,7 @@ from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.faults.safety.session import heal as heal_fault
 from pytest_pveha.faults.safety.session import tell_fired
 from pytest_pveha.handles.site import Site
+from pytest_pveha.healing.direct_undos import open_undos, undo_all
 from pytest_pveha.healing.site_as_found import accepted, heal_site
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.questions import Contact
@@ -115,6 +116,10 @@ def _heal_all(
         except Exception as error:  # the other faults are as urgent, whatever went wrong
             tell(f"{fault.fault} is NOT healed: {_named(error)}")
             failed.append(error)
+    try:
+        undo_all(observer, open_undos(lines))
+    except HealFailed as error:
+        failed.append(error)
     if failed:
         raise HealFailed("; ".join(map(_named, failed))) from failed[0]
     before = _site_as_found(lines)

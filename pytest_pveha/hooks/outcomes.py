@@ -105,6 +105,8 @@ class Outcomes:
     def pytest_runtest_setup(self, item: pytest.Item) -> Generator[None, None, None]:
         """Open the test in the journal; refuse a destructive one unless consent and readiness checks allow it."""
         run, test = self._run, suite_test(item)
+        if run is not None:
+            run.changes.declared = None
         if run is None or test is None:
             return (yield)
         declared = test.declared

@@ -289,6 +289,7 @@ class Note(LineData):
     """A remark for people."""
 
     KIND = "note"
+    CONTROL = True  # an undo must be on disk before its change
 
     text: str = ""
     requested: Omitted[Sequence[str] | None] = None
@@ -297,6 +298,10 @@ class Note(LineData):
     """Whether the run put this right itself. The verdict lists it."""
     postponed: Omitted[bool] = False
     """Whether the time or the state of the site kept the test from its turn."""
+    undo: Omitted[Mapping[str, str] | None] = None
+    """How to undo a change that a test is about to make by a handle's method."""
+    undone: Omitted[bool] = False
+    """Whether every ``undo`` before this line is done, and the site is as found."""
 
 
 # --- tests ------------------------------------------------------------------------------------------------------------

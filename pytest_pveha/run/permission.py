@@ -80,6 +80,16 @@ class Permission:
         if consent is not None and (why := fault.beyond(consent)):
             raise UnsafeTarget(f"{self._inventory.path}: {why}")
 
+    def allow_change(self, declared: Declared, family: str | None, target: str | None) -> None:
+        """Return only if the consent grants a change that a test with this marker makes without a fault.
+
+        Raises:
+            UnsafeTarget: it does not.
+        """
+        self._refuse(family, target)
+        if not declared.breaks and not self._inventory.simulated:
+            raise UnsafeTarget(f"{self._inventory.path}: {UNSAID}")
+
     def allow_reach(self, reach: Reach) -> None:
         """Return only if the fault can reset no more nodes than its victim, or the test says that it may.
 

@@ -16,6 +16,7 @@ from pytest_pveha.clock import READ, Clock, LiveClock
 from pytest_pveha.comparison.changes import updates
 from pytest_pveha.errors import (
     CantTell,
+    HealFailed,
     NotMet,
     PreflightRefused,
     PvehaError,
@@ -28,6 +29,7 @@ from pytest_pveha.errors import (
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.site import Site
+from pytest_pveha.healing.site_as_found import heal_site
 from pytest_pveha.history.software import software_of
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.verdict import Verdict
@@ -74,6 +76,7 @@ from pytest_pveha.record.open_runs import OpenRuns, open_runs
 from pytest_pveha.record.operator_questions import Desk
 from pytest_pveha.run.backup_jobs import wait_for_backups
 from pytest_pveha.run.cluster_hold import ClusterHold
+from pytest_pveha.run.direct_changes import DirectChanges
 from pytest_pveha.run.gate import Gate
 from pytest_pveha.run.guard import Guard
 from pytest_pveha.run.heal_register import HealRegister
@@ -122,6 +125,7 @@ class Run:
         self._journal: RunJournal | None = None
         self._register: HealRegister | None = None
         self._hold: ClusterHold | None = None
+        self._guarded = contextlib.ExitStack()
         self._gate: list[CheckResult] | None = None
         self._addresses: Addresses | None = None
         self._as_before: Baseline | None = None
@@ -201,6 +205,8 @@ class Run:
         if plan.scope == WATCH:
             self._hold_for_update()
         self._permission = Permission(self.declared, self.found)
+        self.changes = DirectChanges(self.observer, self._permission, self._register)
+        self._guarded.enter_context(self.changes.guarded())
         self.guard = Guard(self.declared, self.observer, self._permission, plan.history)
         with self._shared.open():
             self.versions = self._read_versions()
@@ -305,7 +311,9 @@ class Run:
 
     def declare(self, declared: Declared | None) -> None:
         """Allow only the faults that the current test's marker names. None allows no fault."""
+        self._heal_after_teardown()
         self._permission.declare(declared)
+        self.changes.declared = declared
         self._shared = None if declared is not None else self._shared or Pass(self.clock)
 
     def refuse_destructive(self, takes: float = 0.0) -> None:
@@ -419,7 +427,34 @@ class Run:
         return take_with_retries(self.observer)
 
     def finish(self) -> None:
-        """Finish the scenario of the present test, if it has one; see ``Scenario.finish``."""
+        """Undo the present test's own changes, and finish its scenario if it has one; see ``Scenario.finish``."""
+        touched, self.changes.touched = self.changes.touched, False
+        if not touched:
+            self._finish_scenario()
+            return
+        try:
+            try:
+                self.changes.undo()
+            finally:
+                self._finish_scenario()
+            heal_site(self.observer, self._found_by_test, self.declared.model.objectives.settle)
+        except HealFailed:
+            self.register.opened()  # the scenario may have closed it
+            raise
+        Note("what the test itself changed is undone", undone=True).write_to(self.journal.write)
+        self.register.closed()
+
+    def _heal_after_teardown(self) -> None:
+        """Undo what the last test's fixtures changed after its end."""
+        if self.changes.touched:
+            try:
+                self.finish()
+            except HealFailed as error:
+                self.dirty = True
+                Note(str(error)).write_to(self.journal.write)
+                self.tell("", str(error))
+
+    def _finish_scenario(self) -> None:
         scenario, self._scenario = self._scenario, None
         if scenario is not None:
             try:
@@ -486,6 +521,7 @@ class Run:
         """
         journal = self.journal
         with contextlib.suppress(PvehaError), self.clock.shielded():
+            self._heal_after_teardown()
             in_order = self._as_before is not None and exit_reason == "finished" and not self.over
             ready, news = self._as_before.checks.at_the_end(patient=in_order) if self._as_before else (yes(""), yes(""))
             left = take_with_retries(self.observer, settings_too=True)
@@ -531,6 +567,7 @@ class Run:
         return updates(before, after)
 
     def _leave(self, *, stop_site: bool) -> None:
+        self._guarded.close()
         self._stop_listening()
         if self._register is not None:
             self._register.dismiss()

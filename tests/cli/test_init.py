@@ -303,6 +303,7 @@ def test_somebody_answers(somebody: Somebody) -> None:
     assert answers[0] not in text
     assert "token_secret: file:10.99.0.11.api-token" in text
     assert (shell.place / "10.99.0.11.api-token").stat().st_mode & 0o777 == 0o600
+    assert {"/10.99.0.11.api-token", "/asked.signing-key"} <= set((shell.place / ".gitignore").read_text().split())
     model = load(shell.place / "asked.yml").model
     assert {(node.room, node.feed) for node in model.nodes.values()} == {("room-1", ("feed-a", "feed-b"))}
     assert (model.evidence.operator, model.evidence.approver) == ("J. Doe", "Head of Operations")

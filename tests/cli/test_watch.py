@@ -21,8 +21,10 @@ from warm_start import Ended, run
 from whole_run import Place
 
 from pytest_pveha.cli import main, parsed
+from pytest_pveha.handles.cluster_lease import ClusterLease
 from pytest_pveha.inventory import load
 from pytest_pveha.judge.schema import verdict_schema
+from pytest_pveha.run.read_only import visited
 from pytest_pveha.run.user_command import UserCommand
 from pytest_pveha.sim.defects import DEFECTS
 from pytest_pveha.sim_client.process import Embedded, start
@@ -153,6 +155,21 @@ def test_the_command_gets_the_files_that_we_got() -> None:
 
 
 @pytest.mark.slow
+def test_no_update_starts_while_another_run_holds_the_cluster(here: Place, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The other run is on another machine, so only the cluster's lease tells of it."""
+    inventory = site(here, update="all_is_heard")
+    for name in ("PVEHA_RUNTIME", "PVEHA_STATE"):
+        monkeypatch.setenv(name, here.environment[name])
+    start(load(inventory), speed=100)
+    with visited(load(inventory)) as theirs:
+        ClusterLease(theirs.lease_on, theirs.clock, "0a0b0c0d", "elsewhere", 1).take()
+    watched = pveha(here, "watch", inventory, "--", "touch", here.folder / "updated")
+    assert watched.returncode != 0
+    assert "0a0b0c0d" in watched.output
+    assert not (here.folder / "updated").exists()
+
+
+@pytest.mark.slow
 def test_nothing_undoes_the_update(here: Place, monkeypatch: pytest.MonkeyPatch) -> None:
     """The watch only reads. A guest that the update has moved stays there, also after a heal and a run that heals."""
     inventory = site(here, update="all_is_heard")
@@ -165,7 +182,8 @@ def test_nothing_undoes_the_update(here: Place, monkeypatch: pytest.MonkeyPatch)
 
     heard = [(event["by"], event["words"]) for event in here.truth if event["kind"] == "heard"]
     assert {words.split()[0] for by, words in heard if by == "api"} == {"GET"}
-    assert [words for by, words in heard if by == "ssh" and not READS.match(words)] == asked
+    changes = [words for by, words in heard if by == "ssh" and not READS.match(words)]
+    assert [words for words in changes if "pveha-lease" not in words] == asked
     assert not [event for event in here.truth if event["kind"] == "bmc_command"]
     assert not list(here.state.rglob("*.json")), "no register of open runs"
     found = verdict(here)

@@ -345,7 +345,7 @@ def heal(fault: Fault, name: str, observer: Observer, dead_men: DeadMen) -> list
     clock = observer.site.clock
     with clock.shielded(), observer.undeterred():
         FaultHeal(name).write_to(observer.write)
-        patience, repeated = _Patience(fault, observer), False
+        patience, repeated = _Patience(fault, observer), ""
         while True:
             last, undone = "", Condition(f"{name} healed", fault.healed)
             try:
@@ -366,10 +366,10 @@ def heal(fault: Fault, name: str, observer: Observer, dead_men: DeadMen) -> list
                 patience.look()
                 if patience.is_over and observer.questions.over():
                     break
-                repeated = True
+                repeated = last
                 continue
             if repeated and fault.undone_at_once:
-                note_repair(observer, f"the undo of {name} had no effect, so it was repeated")
+                note_repair(observer, f"the undo of {name} had no effect, so it was repeated ({repeated})")
             FaultHealed(name, "yes", met.saw).write_to(observer.write)
             healed = clock.now().mono
             fired = dead_men.disarm(name, _answering(observer))

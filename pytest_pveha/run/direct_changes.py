@@ -1,0 +1,172 @@
+"""The rule for a test that changes the site by a handle's method: it is destructive, has consent, and is undone.
+
+While a run is open, each method in ``CHANGING`` asks first. Calls by this package and by faults pass: they have their
+own consent and undo. This prevents accidents; it doesn't confine a test, which can run any shell command.
+"""
+
+from __future__ import annotations
+
+import inspect
+import sys
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from functools import wraps
+from types import FrameType
+from typing import Any
+
+from pytest_pveha.errors import UnsafeTarget
+from pytest_pveha.faults.safety.session import Register
+from pytest_pveha.handles.agent import Agent, Container
+from pytest_pveha.handles.bmc import Bmc
+from pytest_pveha.handles.cluster import Cluster
+from pytest_pveha.handles.disk import Disk
+from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.pdu import Pdu
+from pytest_pveha.handles.restored_guests import RestoredGuests
+from pytest_pveha.handles.storage_failover import Failover
+from pytest_pveha.handles.units import Units
+from pytest_pveha.healing.direct_undos import DirectUndo, as_it_is, undo_all
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.record.kinds import Note
+from pytest_pveha.run.permission import Permission
+from pytest_pveha.scenario.destructive_marker import Declared
+
+Arguments = Mapping[str, Any]
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """What a method needs."""
+
+    family: str | None = None
+    """What consent must grant; None: any."""
+    undo: Callable[[Observer, str, Arguments], DirectUndo | None] = lambda observer, target, arguments: None
+    """Returns the undo of a call; None if healing the site to how it was found is all that can be done."""
+
+
+def _power(observer: Observer, node: str, arguments: Arguments) -> DirectUndo | None:
+    if arguments.get("command") in ("on", "reboot"):
+        return None
+    if observer.site.nodes[node].bmc is None:
+        raise UnsafeTarget(f"{node} has no BMC in the inventory, so nothing could switch it on again")
+    return DirectUndo("shutdown" if arguments.get("command") in ("soft", "shutdown") else "power", node)
+
+
+def _mains(observer: Observer, node: str, arguments: Arguments) -> DirectUndo | None:
+    return None if "on" in arguments.values() else DirectUndo("mains", node)
+
+
+_UNIT = Change("process", lambda observer, node, arguments: as_it_is(observer, "unit", node, arguments["unit"]))
+
+CHANGING: Mapping[type, Mapping[str, Change]] = {
+    Bmc: {"set_power": Change("power", _power)},
+    Pdu: {"switch": Change("power", _mains)},
+    Cluster: {
+        "go_down": Change("maintenance", _power),
+        "request": Change("guest", lambda observer, sid, arguments: as_it_is(observer, "state", sid)),
+        "set_failback": Change("guest", lambda observer, sid, arguments: as_it_is(observer, "failback", sid)),
+        **dict.fromkeys(("migrate", "relocate", "start"), Change("guest")),
+    },
+    Units: {
+        **dict.fromkeys(("start", "stop", "restart", "take_away", "give_back"), _UNIT),
+        **dict.fromkeys(("arm", "arm_for_good", "at_boots", "disarm"), Change()),
+    },
+    Node: {"act": Change()},
+    Disk: dict.fromkeys(("write", "overwrite", "found", "remove", "discard"), Change()),
+    Agent: {"write": Change()},
+    Container: {"write": Change()},
+    Failover: {"run": Change("storage")},
+    RestoredGuests: dict.fromkeys(
+        ("restore", "drop", "start", "stop", "stop_task", "destroy", "forget", "free_volume", "unlock"),
+        Change("restore"),
+    ),
+}
+"""Every method that a fixture reaches and that changes the site. ``Bmc`` and ``Pdu`` stand for the site's drivers."""
+
+_PACKAGE = __name__.partition(".")[0]
+_FOR_FAULTS = (f"{_PACKAGE}.faults.", f"{_PACKAGE}.healing.", __name__)
+"""Modules whose calls pass even through code of others, such as a site's own fault or driver."""
+
+
+class DirectChanges:
+    """The changes that the tests of a run make by themselves."""
+
+    def __init__(self, observer: Observer, permission: Permission, register: Register) -> None:
+        self._observer = observer
+        self._permission = permission
+        self._register = register
+        self._undos: list[DirectUndo] = []
+        self._nodes = {
+            id(part): node.name
+            for node in observer.site.nodes
+            for part in (node, node.bmc, node.pdu, node.units, node.disk)
+        }
+        self.declared: Declared | None = None
+        """The marker of the latest test, which also holds for its teardown; None if it isn't destructive."""
+        self.touched = False
+        """Whether the site must be healed for such a change."""
+
+    @contextmanager
+    def guarded(self) -> Iterator[None]:
+        """While open, the rule holds."""
+        nodes = self._observer.site.nodes
+        drivers = {Bmc: {type(node.bmc) for node in nodes if node.bmc}, Pdu: {type(n.pdu) for n in nodes if n.pdu}}
+        with ExitStack() as restore:
+            for listed, methods in CHANGING.items():
+                for kind in drivers.get(listed, {listed}):
+                    for name, change in methods.items():
+                        method = getattr(kind, name)
+                        restore.callback(setattr, kind, name, method)
+                        setattr(kind, name, self._asking(method, f"{listed.__name__}.{name}", change))
+            yield
+
+    def undo(self) -> None:
+        """Undo the changes that have an undo of their own. Raises HealFailed, and leaves the rest to ``pveha heal``."""
+        undos, self._undos = self._undos, []
+        undo_all(self._observer, undos)
+
+    def _asking(self, method: Callable[..., Any], name: str, change: Change) -> Callable[..., Any]:
+        @wraps(method)
+        def asking(handle: object, *values: Any, **named: Any) -> Any:
+            if _is_a_tests(inspect.currentframe()):
+                arguments = inspect.signature(method).bind(handle, *values, **named).arguments
+                self._before(name, change, self._target(handle, arguments), arguments)
+            return method(handle, *values, **named)
+
+        return asking
+
+    def _target(self, handle: object, arguments: Arguments) -> str:
+        """Return the guest, node or storage that a call changes."""
+        named = (arguments.get("sid"), getattr(handle, "sid", None), arguments.get("node"), arguments.get("storage"))
+        target = self._nodes.get(id(handle)) or next(filter(None, named), "")
+        return target.name if isinstance(target, Node) else str(target)
+
+    def _before(self, name: str, change: Change, target: str, arguments: Arguments) -> None:
+        """Refuse the call, or put the run on the register and the call's undo into the journal."""
+        observer = self._observer
+        if self.declared is None:
+            raise UnsafeTarget(
+                f"{name} changes the site, and the test isn't marked destructive, so nothing was changed on {target}; "
+                "use the fixture faults in a test with the mark destructive (docs/reference/fixtures.md)"
+            )
+        self._permission.allow_change(self.declared, change.family, target or None)
+        undo = change.undo(observer, target, arguments)
+        self._register.opened()
+        self.touched = True
+        requested = [sid] if (sid := arguments.get("sid")) else []
+        observer.requested.update(requested)
+        text = f"the test itself calls {name} on {target}"
+        Note(text, requested=requested or None, undo=undo.to_json() if undo else None).write_to(observer.write)
+        self._undos += [undo] if undo else []
+
+
+def _is_a_tests(guard: FrameType | None) -> bool:
+    """Return whether the call that this frame guards comes from outside of this package, and from no fault."""
+    modules = []
+    while guard is not None and (guard := guard.f_back) is not None:
+        module = str(guard.f_globals.get("__name__"))
+        if module.partition(".")[0] not in sys.stdlib_module_names:  # such as ExitStack, which only passes calls on
+            modules.append(module)
+    ours = not modules or (modules[0].partition(".")[0] == _PACKAGE and ".suites." not in modules[0])
+    return not ours and not any(module.startswith(_FOR_FAULTS) for module in modules)

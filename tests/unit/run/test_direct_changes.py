@@ -1,0 +1,82 @@
+"""Each method of a handle that changes the site is under the rule for direct changes."""
+
+from __future__ import annotations
+
+import ast
+from collections.abc import Iterable
+from pathlib import Path
+
+import pytest
+
+from pytest_pveha.handles.bmc import Bmc
+from pytest_pveha.handles.pdu import Pdu
+from pytest_pveha.run.direct_changes import CHANGING
+
+PACKAGE = Path(__file__).parents[3] / "pytest_pveha"
+SOURCES = [*PACKAGE.glob("handles/**/*.py"), *PACKAGE.glob("scenario/site_*.py")]
+
+ACTS = {"post", "put", "delete", "act", "_act", "_ask", "set_power", "switch"}
+"""Calls by which a handle changes something."""
+PARTS = {"disk", "units", "cluster", "copies"}
+"""Attributes that hold a handle with methods in ``CHANGING``."""
+
+READS = {"Disk.read", "Units.main_pid", "Units.listed", "Agent.read", "Container.read"}
+"""They only read, by a command that must succeed."""
+SHELLS = {"Agent.start", "Agent.run", "Container.run"}
+"""They run the user's own command."""
+NO_FIXTURE = {"ClusterLease", "FencePath", "ScratchImage"}
+"""No fixture returns these."""
+
+GUARDED = {f"{kind.__name__}.{name}" for kind, methods in CHANGING.items() for name in methods}
+
+
+def changing(sources: Iterable[str]) -> set[str]:
+    """Return the public methods that act: by themselves, by another method of their class, or by a function."""
+    bodies: dict[tuple[str, str], ast.FunctionDef] = {}
+    for source in sources:
+        for top in ast.parse(source).body:
+            owner, members = (top.name, top.body) if isinstance(top, ast.ClassDef) else ("", [top])
+            bodies |= {(owner, one.name): one for one in members if isinstance(one, ast.FunctionDef)}
+    found: set[tuple[str, str]] = set()
+    while more := {key for key, body in bodies.items() if key not in found and acts(key[0], body, found)}:
+        found |= more
+    return {f"{owner}.{name}" for owner, name in found if owner and not name.startswith("_")}
+
+
+def acts(owner: str, body: ast.FunctionDef, found: set[tuple[str, str]]) -> bool:
+    for node in ast.walk(body):
+        if isinstance(node, ast.keyword) and node.arg == "acts":
+            return True
+        own = isinstance(node, ast.Attribute) and ast.unparse(node.value) == "self"  # it may be called later
+        if not (own or isinstance(node, ast.Call)):
+            continue
+        on, _, name = ast.unparse(node.func if isinstance(node, ast.Call) else node).rpartition(".")
+        of_a_part = on.rpartition(".")[2].lstrip("_") in PARTS and any(one.endswith(f".{name}") for one in GUARDED)
+        callee = (owner if on == "self" else "", name)
+        if name in ACTS or of_a_part:
+            return True
+        if callee in found and ".".join(callee) not in READS:
+            return True
+    return False
+
+
+def test_no_changing_method_is_unguarded() -> None:
+    """Add a new one to ``CHANGING``, with its undo."""
+    found = changing(path.read_text() for path in SOURCES)
+    assert {name for name in found - GUARDED if name.partition(".")[0] not in NO_FIXTURE} == READS | SHELLS
+
+
+@pytest.mark.parametrize(
+    "line", ["self._api.put('/x')", "node.disk.remove('/x')", "self._send()", "wipe()", "ssh.run('x', acts=True)"]
+)
+def test_a_planted_method_is_found(line: str) -> None:
+    source = f"def wipe(): node.act()\nclass New:\n def _send(self): api.post()\n def change(self): {line}"
+    assert changing([source]) == {"New.change"}
+
+
+def test_drivers_have_no_other_methods_than_those_known_to_read() -> None:
+    methods = {name for kind in (Bmc, Pdu) for name in vars(kind) if not name.startswith("_")}
+    assert methods - {*CHANGING[Bmc], *CHANGING[Pdu]} == {
+        *("power_state", "fresh_power_state", "identity", "sel", "access", "boot_override", "after_outage"),
+        *("from_a_node", "close", "from_nodes", "state"),
+    }
