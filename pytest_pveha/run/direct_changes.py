@@ -111,7 +111,10 @@ class DirectChanges:
     def guarded(self) -> Iterator[None]:
         """While open, the rule holds."""
         nodes = self._observer.site.nodes
-        drivers = {Bmc: {type(node.bmc) for node in nodes if node.bmc}, Pdu: {type(n.pdu) for n in nodes if n.pdu}}
+        drivers: dict[type, set[type]] = {
+            Bmc: {type(node.bmc) for node in nodes if node.bmc is not None},
+            Pdu: {type(node.pdu) for node in nodes if node.pdu is not None},
+        }
         with ExitStack() as restore:
             for listed, methods in CHANGING.items():
                 for kind in drivers.get(listed, {listed}):

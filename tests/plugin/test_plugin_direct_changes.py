@@ -13,7 +13,7 @@ from pytest_pveha.record.journal import read
 pytestmark = pytest.mark.slow
 
 CONSENT = {
-    **{"destructive": True, "cluster": "sim", "granted_by": "J. Doe", "ticket": "CHG-1"},
+    **{"destructive": True, "cluster": "pveha-sim", "granted_by": "J. Doe", "ticket": "CHG-1"},
     **{"not_before": "2020-01-01T00:00:00Z", "not_after": "2020-01-01T08:00:00Z"},
     **{"faults": ["power", "process", "guest"], "targets": ["all"], "never_touch": {"nodes": ["pve3"]}},
 }
@@ -91,5 +91,6 @@ def test_the_change_of_a_killed_run_is_healed() -> None:
         while here.open_runs() and not deadline.expired():
             clock.sleep(0.1)
         assert switched(here) == [("pve1", "off"), ("pve1", "on")]
-        assert read(here.latest / "journal.jsonl")[-1].data["text"] == "the site is as it was found again"
+        (journal,) = here.reports.glob("*/2*/journal.jsonl")
+        assert read(journal)[-1].data["text"] == "the site is as it was found again"
         assert not here.open_runs()

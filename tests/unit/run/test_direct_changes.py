@@ -20,7 +20,7 @@ ACTS = {"post", "put", "delete", "act", "_act", "_ask", "set_power", "switch"}
 PARTS = {"disk", "units", "cluster", "copies"}
 """Attributes that hold a handle with methods in ``CHANGING``."""
 
-READS = {"Disk.read", "Units.main_pid", "Units.listed", "Agent.read", "Container.read"}
+READS = {"Disk.read", "Units.main_pid", "Units.listed", "Container.read"}
 """They only read, by a command that must succeed."""
 SHELLS = {"Agent.start", "Agent.run", "Container.run"}
 """They run the user's own command."""
