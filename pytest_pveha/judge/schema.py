@@ -6,6 +6,7 @@ from itertools import combinations
 from typing import Any, get_args
 
 from pytest_pveha.judge.forecasts import Result
+from pytest_pveha.judge.guest_outages import CAUSES
 from pytest_pveha.judge.measured import Comparison
 from pytest_pveha.judge.phases import NAMES
 from pytest_pveha.judge.verdict import SCHEMA
@@ -53,6 +54,7 @@ def verdict_schema() -> dict[str, Any]:
                 "requirements": {"type": "array", "items": _requirement()},
                 "coverage": _coverage(),
                 "restores": _restores(),
+                "downtime": {"type": "array", "items": _outage()},
                 "left": _object(
                     {
                         "compared": {"type": "boolean"},
@@ -78,6 +80,7 @@ def verdict_schema() -> dict[str, Any]:
                 "alerts",
                 "levels",
                 "restores",
+                "downtime",
             ),
         ),
     }
@@ -132,6 +135,11 @@ def _coverage() -> dict[str, Any]:
             "uncounted": {"type": "array", "items": _object({"run": _TEXT, "reason": _TEXT})},
         }
     )
+
+
+def _outage() -> dict[str, Any]:
+    texts = dict.fromkeys(("guest", "test", "observed"), _TEXT)
+    return _object({**texts, "cause": {"enum": list(CAUSES)}, "began": _MOMENT, "low": _NUMBER, "high": _MAYBE_NUMBER})
 
 
 def _restores() -> dict[str, Any]:

@@ -14,6 +14,7 @@ from typing import Any, Final
 from pytest_pveha.judge import fault_findings, old_lines, recorded, updates
 from pytest_pveha.judge.alerts import QUESTION, Alerted, alerted
 from pytest_pveha.judge.coverage import Coverage, coverage
+from pytest_pveha.judge.guest_outages import guest_outages
 from pytest_pveha.judge.one_test import ABSENT, TestVerdict, judged
 from pytest_pveha.judge.recorded import NOT_THERE
 from pytest_pveha.judge.records import Facts, gather
@@ -107,6 +108,8 @@ class Verdict:
     """Each guest's last proven restore, and the whole tiers; None unless the inventory asks for them."""
     alerts: Alerted | None = None
     """None if the run didn't check alerts."""
+    downtime: Sequence[dict[str, Any]] = ()
+    """Every outage of every guest."""
 
     @property
     def warnings(self) -> list[Finding]:
@@ -135,6 +138,7 @@ class Verdict:
             "requirements": [requirement.to_json() for requirement in self.requirements],
             "coverage": self.coverage.to_json(),
             **({} if self.restores is None else {"restores": self.restores}),
+            **({"downtime": list(self.downtime)} if self.downtime else {}),
             "left": self.left.to_json(),
             "levels": self.levels.to_json(),
             "time": None if self.spent is None else self.spent.to_json(),
@@ -210,6 +214,7 @@ def judge(lines: Sequence[Line]) -> Verdict:
         requirements=() if opened.scope == WATCH else (*answers(tests, facts), *_alerts_answered(alerts)),
         update=updates.as_json(facts),
         alerts=alerts,
+        downtime=guest_outages(facts),
         coverage=coverage(tests, facts),
         restores=None if opened.scope == WATCH else restores(tests, facts),
         levels=levels,

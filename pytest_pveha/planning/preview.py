@@ -16,7 +16,7 @@ import pytest
 from pytest_pveha.clock import Clock, LiveClock
 from pytest_pveha.errors import PvehaError, SiteError, UnsafeTarget
 from pytest_pveha.faults.safety.dry_run import DryRun
-from pytest_pveha.faults.shutdown import CleanPowerOff
+from pytest_pveha.faults.shutdown import CleanPowerOff, CleanReboot
 from pytest_pveha.handles.cluster import MAX_WORKERS
 from pytest_pveha.history import History, plain
 from pytest_pveha.inventory import InventoryFile, consent_refusal
@@ -26,6 +26,7 @@ from pytest_pveha.planning.answer import PreflightAnswer
 from pytest_pveha.planning.consent_block import consent_block
 from pytest_pveha.planning.decision import Decision, Knowledge
 from pytest_pveha.planning.documents import ask_papers
+from pytest_pveha.planning.onboot import changed_by_a_boot
 from pytest_pveha.planning.other_runs import ask_others
 from pytest_pveha.planning.preflights import Preflights
 from pytest_pveha.planning.rights import ask_rights
@@ -281,7 +282,7 @@ class _Outlook:
     troubles: Sequence[PreflightAnswer]
     """Answers about other runs, our rights and missing papers that aren't yes."""
     warnings: Sequence[Finding] = ()
-    jobs: Sequence[str] = ()
+    notices: Sequence[str] = ()
 
 
 class Preview:
@@ -367,7 +368,7 @@ class Preview:
             notices=[
                 *self._short_window(expected.seconds),
                 *fencing_mails(document, played),
-                *seen.jobs,
+                *seen.notices,
                 *filter(None, [asks]),
             ],
             details=self._config.get_verbosity() > 0,
@@ -421,13 +422,13 @@ class Preview:
                 return _Outlook(scene, document, {}, missing)
             observer = Observer(site, lambda kind, data: None)
             with each_node_asked(observer):
-                jobs = self._jobs(observer)
+                notices = [*self._jobs(observer), *(changed_by_a_boot(site) if _may_boot(document) else ())]
                 answers = [ask_others(inventory, site), *ask_rights(inventory, observer)]
                 troubles = [answer for answer in answers if answer.verdict in ("no", "cant_tell")]
                 gate = Gate.of(blocking_checks(observer), inventory)
                 known = _learn(inventory, asked.history, observer, with_ceph(scene, observer, tests), gate)
                 decisions = _decide(known, document, tests)
-            return _Outlook(known.scene, document, decisions, troubles + missing, gate.warnings, jobs)
+            return _Outlook(known.scene, document, decisions, troubles + missing, gate.warnings, notices)
 
     def _jobs(self, observer: Observer) -> list[str]:
         """Return a line for the next backup job, if it begins before the consent ends, or within a day."""
@@ -458,6 +459,12 @@ class Preview:
                 f"the site answers for cluster {scene.cluster!r}, the inventory is for {declared!r}: "
                 "wrong endpoint, or wrong inventory"
             )
+
+
+def _may_boot(document: Document) -> bool:
+    """Return whether a test may reset or reboot a node."""
+    kinds = {CleanPowerOff.kind, CleanReboot.kind, *(fault.kind for fault in losses())}
+    return any(test.get("site_reset") or kinds.intersection(test.get("breaks", ())) for test in document["tests"])
 
 
 def _learn(inventory: InventoryFile, history: History, observer: Observer, scene: PlanScene, gate: Gate) -> Knowledge:

@@ -7,7 +7,7 @@ from typing import Any
 
 from pytest_pveha.record.journal import Line
 from pytest_pveha.record.open_runs import open_faults
-from pytest_pveha.report import coverage, means, restores, words
+from pytest_pveha.report import coverage, downtime, means, restores, words
 from pytest_pveha.report.summary import Open, Summary, summarise
 from pytest_pveha.terms import durations, figures
 from pytest_pveha.terms.verdicts import GATE, RUN, UNCOUNTED
@@ -46,6 +46,7 @@ def summary_lines(verdict: Mapping[str, Any], environment: Mapping[str, Any] | N
     lines += restores.lines(verdict)
     if short.changed_levels:
         lines.append(f"levels changed by the inventory: {words.short('; '.join(short.changed_levels), 300)}")
+    lines += downtime.lines(verdict)
     if short.repaired:
         lines.append(f"repaired by the run: {_each_kind(short.repaired)}")
     if theirs := [words.clean(row) for row in (verdict.get("left") or {}).get("by_others") or ()]:

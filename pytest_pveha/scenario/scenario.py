@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import replace
 from typing import TypeVar
 
@@ -454,7 +454,9 @@ class Scenario:
                 self._watch.ledger.stop()
                 if self._session.touched:  # else every difference is the work of others
                     self._examine_guests()
-                    heal_site(self._observer, self._found, self._objectives.settle, self._without_ha)
+                    away = self._as_before is not None and self._as_before.moved(self.before)
+                    with self._watch.fast() if away else nullcontext():  # a migration home pauses for under a second
+                        heal_site(self._observer, self._found, self._objectives.settle, self._without_ha)
                     if unhealed := self._session.unhealed:
                         raise HealFailed(
                             f"the site is DIRTY: it looks as it was found, but {', '.join(unhealed)} was not seen "

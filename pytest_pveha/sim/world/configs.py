@@ -76,6 +76,7 @@ def _from_spec(world: Core, guest: Guest) -> dict[str, str]:
             "hostname": guest.name,
             "memory": memory,
             "net0": f"name=eth0,bridge=vmbr0,hwaddr={mac},ip=dhcp,type=veth",
+            **({} if guest.spec.ha else {"onboot": str(int(guest.spec.onboot))}),
             "ostype": "debian",
             "rootfs": f"{storage}:subvol-{vmid}-disk-0,{size}",
             "swap": "0",

@@ -1,0 +1,178 @@
+"""Every outage of every guest in a run, with and without HA, whether or not a claim is about it. It decides no verdict.
+
+Method: docs/explanation/method.md, "Downtime of each guest".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+from typing import Any
+
+from pytest_pveha.judge import guest_history as history
+from pytest_pveha.judge import scene
+from pytest_pveha.judge.intervals import Span, Spell, changes, spells_of, touches
+from pytest_pveha.judge.measured import seconds_down, seconds_up
+from pytest_pveha.judge.outages import hidden, observed, outages, timing_probes
+from pytest_pveha.judge.records import Facts, TestFacts
+from pytest_pveha.record.journal import Line
+from pytest_pveha.record.kinds import NEVER
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.placement import Placement, seen_name
+
+CAUSES = ("fault", "healing", "other")
+"""``healing`` is a guest's way home, whether the run asked for it or HA's failback moved it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Downtime:
+    """One outage. It surely lasted ``low`` ns, and at most ``high``; None if that is unknown."""
+
+    spell: Spell
+    low: int
+    high: int | None
+    observed: str
+    """The most that was watched: ``application``, ``port`` or ``process``; ``migration`` if no probe saw its pause."""
+
+
+def guest_outages(facts: Facts) -> list[dict[str, Any]]:
+    """Return the rows of verdict.json, in the order of time. An event's outages are listed once, under its id."""
+    tests = {test.event or test.id: test for test in facts.tests.values() if test.faults}
+    rows = [
+        (
+            outage.spell.begin[1],
+            {
+                "guest": sid,
+                "test": name,
+                "cause": _cause(test, sid, home, outage.spell),
+                "began": _utc(facts.first, outage.spell.begin[1]),
+                "low": seconds_down(outage.low),
+                "high": None if outage.high is None else seconds_up(outage.high),
+                "observed": outage.observed,
+            },
+        )
+        for name, test in tests.items()
+        for sid, home in scene.running(test).items()
+        for outage in _of_guest(test, sid)
+    ]
+    return [row for _, row in sorted(rows, key=lambda row: (row[0], row[1]["guest"]))]
+
+
+def _of_guest(test: TestFacts, sid: str) -> Iterator[Downtime]:
+    """Yield what its probes saw, and the changes of its process that they didn't see. A lost probe is no outage."""
+    gaps = list(_without_process(test, sid))
+    suspect = [*(gap.possibly for gap in gaps), *history.moves(test, sid)]
+    probed = [one for one in _probed(test, sid) if one.low or touches(one.spell.possibly, suspect)]
+    yield from probed
+    migrations = _live_migrations(test, sid)
+    for gap in gaps:
+        tasks = [task for task in migrations if gap.end[1] < NEVER and touches(gap.end, [task])]
+        if any(touches(one.spell.possibly, [gap.possibly, *tasks]) for one in probed):
+            continue
+        if tasks:
+            yield Downtime(gap, 0, _longest_unseen(test, sid, tasks[0]), "migration")
+        else:
+            high = None if gap.end[1] == NEVER else max(0, gap.end[1] - gap.begin[0])
+            yield Downtime(gap, max(0, gap.end[0] - gap.begin[1]), high, "process")
+
+
+def _probed(test: TestFacts, sid: str) -> list[Downtime]:
+    """Return the outages of the probes that time the guest. Those of several probes at one time are one."""
+    seen = [
+        (Spell((one.start_low or 0, one.start_high), (one.end_low, one.end_high or NEVER)), one.low)
+        for name, runs in timing_probes(test, sid).items()
+        for one in outages(runs, test.limit(name))
+    ]
+    merged: list[Downtime] = []
+    for part, least in sorted(seen, key=lambda one: one[0].begin[1]):
+        spell, low = part, least
+        if merged and part.begin[1] < merged[-1].spell.end[1]:
+            last = merged.pop()
+            begin = min(last.spell.begin[0], part.begin[0]), last.spell.begin[1]
+            spell = Spell(begin, (max(last.spell.end[0], part.end[0]), max(last.spell.end[1], part.end[1])))
+            low = max(last.low, least)
+        high = spell.end[1] - spell.begin[0] if spell.begin[0] and spell.end[1] < NEVER else None
+        merged.append(Downtime(spell, low, high, observed(test, sid)))
+    return merged
+
+
+def _without_process(test: TestFacts, sid: str) -> Iterator[Spell]:
+    """Yield the time between each of the guest's processes and the next one. In a live migration they overlap."""
+    nodes = {history.node_of(seen) for seen in test.told(seen_name("runs", sid))}
+    stays = [
+        replace(stay, end=_died_with_node(test, node, stay.end))
+        for node in sorted(nodes)
+        for stay in spells_of(test, seen_name("runs", sid, node), "running", NEVER)
+    ]
+    stays.sort(key=lambda stay: stay.begin[1])
+    last_look = max((run.last for run in test.runs), default=0) if stays and stays[-1].end[0] < NEVER else 0
+    for stay, following in zip(stays, [*(stay.begin for stay in stays[1:]), (last_look, NEVER)], strict=False):
+        if stay.end[0] < NEVER:
+            yield Spell((min(stay.end[0], following[0]), min(stay.end[1], following[1])), following)
+
+
+def _died_with_node(test: TestFacts, node: str, end: Span) -> Span:
+    """Return closer bounds for the end of a process that was only missed after its node's boot."""
+    if not touches(end, [(seen.low, seen.high) for seen in test.told(f"boots/{node}")]):
+        return end
+    silent = [
+        one.start_high
+        for subject in (f"node:{node}", f"node:{node}:processes")
+        for name, runs in test.probes(subject).items()
+        for one in outages(runs, test.limit(name))
+        if end[0] <= one.start_high <= end[1]
+    ]
+    return end[0], min(silent, default=end[1])
+
+
+def _live_migrations(test: TestFacts, sid: str) -> list[Span]:
+    """Return when a VM's migration started its process on the target. A relocation starts it afterwards."""
+    number = GuestId.of(sid).number
+    tasks = [(task.begin, task.end) for task in test.tasks or () if (task.type, task.id) == ("qmigrate", number)]
+    stopped = history.moves(test, sid, ("relocate",))
+    return [task for task in tasks if not touches(task, stopped)]
+
+
+def _longest_unseen(test: TestFacts, sid: str, span: Span) -> int | None:
+    """Return the longest outage (ns) that the guest's probes can have missed in that time; None if unknown."""
+    limits = [
+        test.limit(name)
+        for name, runs in timing_probes(test, sid).items()
+        if runs and not touches(span, hidden(runs, test.limit(name)))
+    ]
+    return min(limits, default=None)
+
+
+def _cause(test: TestFacts, sid: str, home: str, outage: Spell) -> str:
+    arrivals = [
+        (seen.low, seen.high)
+        for seen in changes(test, f"service/{sid}")
+        if seen.old and Placement.of(seen.old).node != home == Placement.of(seen.new).node
+    ]
+    ways_home = [move for move in history.moves(test, sid) if touches(move, arrivals)]
+    if touches(outage.begin, [*history.requested_moves(test, sid), *history.held_up_by_others(test, sid)]):
+        return "fault" if touches(outage.begin, _in_force(test)) and _is_aimed_at(test, sid, home) else "other"
+    if touches(outage.begin, ways_home):
+        return "healing"
+    return "fault" if touches(outage.begin, _in_force(test)) else "other"
+
+
+def _in_force(test: TestFacts) -> Sequence[Span]:
+    return [(fault.before, fault.healed_at or NEVER) for fault in test.faults if fault.before is not None]
+
+
+def _is_aimed_at(test: TestFacts, sid: str, home: str) -> bool:
+    """Return whether a fault was to take the guest down. A node that we shut down stops it with tasks of its own."""
+    return any({sid, home}.intersection(fault.down) for fault in test.faults)
+
+
+def _utc(first: Line | None, mono: int) -> str | None:
+    """Return the moment to a second, by the run's first line."""
+    if first is None:
+        return None
+    try:
+        moment = datetime.fromisoformat(first.utc) + timedelta(microseconds=(mono - first.mono) // 1000)
+    except (ValueError, OverflowError):
+        return None
+    return f"{moment:%Y-%m-%dT%H:%M:%S}Z"
