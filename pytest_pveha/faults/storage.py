@@ -6,13 +6,13 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from pytest_pveha.clock import READ
-from pytest_pveha.errors import PreflightRefused, SiteError
+from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.faults import rules
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, GuestLoss, Reach, Undo
 from pytest_pveha.faults.network import Partition, check_free, everybody, none_left, remove_rules
 from pytest_pveha.faults.news import News
 from pytest_pveha.faults.verbs import TRIAL_GRACE, Broken, Faults, verb
-from pytest_pveha.handles import corosync, multipath, storages
+from pytest_pveha.handles import multipath, storages
 from pytest_pveha.handles.multipath import Path
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import ShellLine, each_of, quote, whatever_comes
@@ -28,6 +28,9 @@ MARGIN = 5.0
 LOOKED_AT = 4.0
 """Seconds allowed for asking a node whether it reaches a server."""
 
+RPCBIND = 111
+"""The port at which Proxmox VE's check of an NFS server begins (pve-storage 9.1, NFSPlugin.pm, check_connection:
+showmount or rpcinfo). If that still responded, the node would go on to the mount, and hang there."""
 
 UNDO = f"{Partition.undo}; for a path that `multipath -ll` calls failed: multipathd reinstate path DISK"
 
@@ -42,12 +45,6 @@ def paths_now(observer: Observer, disks: Disks) -> Iterator[tuple[str, Path]]:
             yield from ((name, path) for path in lun.paths if (name, path.device) in disks)
 
 
-def fail_paths(observer: Observer, disks: Disks) -> None:
-    for name in dict(disks):
-        lines = (quote(*multipath.set_path(device, "fail")) for node, device in disks if node == name)
-        observer.site.nodes[name].act(observer.site.clock.deadline(READ), "sh", "-c", each_of(*lines))
-
-
 def beyond_consent(consent: Consent, what: str, lasting: float) -> str:
     """Say by how much a cut is longer than ``consent.storage_cut`` allows; empty if it isn't."""
     if lasting <= consent.storage_cut:
@@ -59,7 +56,7 @@ def beyond_consent(consent: Consent, what: str, lasting: float) -> str:
 
 
 class Undone:
-    """The undo of a cut by firewall rules against ``servers``, and by multipathd for the paths in ``failed``."""
+    """A cut and its undo: by firewall rules against ``servers``, and by multipathd for the paths in ``failed``."""
 
     __slots__ = ()
 
@@ -68,9 +65,19 @@ class Undone:
     servers: tuple[tuple[str, int], ...]
     failed: Disks
     disks: Disks
+    shared: Disks
 
     def causes(self) -> News:
-        return News(paths=tuple(device for _, device in self.disks))
+        return News(paths=tuple(device for _, device in self.disks + self.shared))
+
+    def cut(self, observer: Observer, *more: rules.Traffic) -> None:
+        """Drop the traffic to the servers' TCP ports, and fail the paths. Their other services stay reachable."""
+        site, traffic = observer.site, [rules.Traffic((address,), tcp=port) for address, port in self.servers]
+        for name in self.nodes if traffic else ():
+            rules.add(site.nodes[name], self.tag, *traffic, *more, deadline=site.clock.deadline(READ))
+        for name in dict(self.failed):
+            lines = (quote(*multipath.set_path(device, "fail")) for node, device in self.failed if node == name)
+            site.nodes[name].act(site.clock.deadline(READ), "sh", "-c", each_of(*lines))
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Let every node remove its own rules, and reinstate its paths."""
@@ -97,8 +104,8 @@ class Undone:
 class StorageCut(Undone, Fault):
     """Cut every node, or one, off from the server of an NFS storage or from a SAN.
 
-    Blast radius: the writes of guests with disks on it hang. Undo: remove the rules and reinstate the paths; a reboot
-    does, too.
+    Blast radius: the writes of guests with disks on it, or behind the same ports, hang. Undo: remove the rules and
+    reinstate the paths; a reboot does, too.
     """
 
     kind = "storage-cut"
@@ -127,7 +134,10 @@ class StorageCut(Undone, Fault):
     failed: Disks = ()
     """The paths that rules can't cut, such as those over Fibre Channel. multipathd is told to fail them."""
     disks: Disks = ()
-    """All paths that are lost."""
+    """All of the storage's paths."""
+    shared: Disks = ()
+    """The paths of other LUNs to the same portals, which are lost with them."""
+    nfs: bool = False
 
     @property
     def reach(self) -> Reach:
@@ -138,7 +148,6 @@ class StorageCut(Undone, Fault):
 
     def preflight(self, observer: Observer) -> None:
         self._check_patience()
-        self._check_address(observer)
         check_free(observer, self.tag, self.nodes if self.servers else ())
         for name in self.nodes:
             # a node may use only some of a SAN's portals
@@ -160,45 +169,20 @@ class StorageCut(Undone, Fault):
                 f"nodes wait longer"
             )
 
-    def _check_address(self, observer: Observer) -> None:
-        site = observer.site
-        for server, _ in self.servers:
-            others = [
-                f"{name} on a corosync link"
-                for name, addresses in site.cluster.ring_addresses().items()
-                if server in addresses
-            ]
-            for node in site.nodes:
-                way = node.way()
-                own = node.own_addresses()
-                others += [f"an address of {node.name}"] * (server in own | {way.at})
-                others += [f"where {node.name} sees us come from"] * (server == way.seen_from)
-            if server == self._device(observer):
-                others.append("the quorum device's machine")
-            if others:
-                raise PreflightRefused(
-                    f"the server of storage {self.storage} is at {server}, which is also {', '.join(others)}: cutting "
-                    f"it would take more than the storage"
-                )
-
-    def _device(self, observer: Observer) -> str:
-        """Return the quorum device's address as a node's daemon has it; empty without a device."""
-        first = observer.site.nodes[self.nodes[0]]
-        try:
-            return corosync.device_host(first)[0]
-        except SiteError:
-            return ""
-
     def inject(self, observer: Observer) -> None:
-        traffic = rules.Traffic(tuple(sorted({server for server, _ in self.servers})))
-        for name in self.nodes if self.servers else ():
-            rules.add(observer.site.nodes[name], self.tag, traffic, deadline=observer.site.clock.deadline(READ))
-        fail_paths(observer, self.failed)
+        rpc = [rules.Traffic((address,), tcp=RPCBIND) for address, _ in self.servers]
+        udp = [
+            rules.Traffic((address,), udp=(port, port), incoming=False)
+            for address, own in self.servers
+            for port in (own, RPCBIND)
+        ]
+        self.cut(observer, *(rpc + udp if self.nfs else ()))
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether no node can open a TCP connection to the server, or uses a failed path.
 
-        One rule drops all of the server's addresses, so one is tried: each try takes two seconds of the cut.
+        The rules for all of the server's addresses are made together, so one is tried: each try takes two seconds of
+        the cut.
         """
         observer.look()
         nodes = observer.site.nodes
@@ -241,6 +225,8 @@ def storage_cut(faults: Faults, storage: Served, *, lasting: str = "30 s", node:
             storage.gives_up_by,
             failed,
             tuple((name, path.device) for name, path in paths),
+            storage.shared(nodes, storage.servers),
+            storage.type == storages.NFS,
         ),
         StorageCut.kind,
         (storage.name,),

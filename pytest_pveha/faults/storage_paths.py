@@ -8,12 +8,11 @@ from dataclasses import dataclass
 
 from pytest_pveha.clock import READ
 from pytest_pveha.errors import PreflightRefused, SiteError
-from pytest_pveha.faults import rules
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, GuestLoss, Reach
 from pytest_pveha.faults.network import check_free, everybody
 from pytest_pveha.faults.news import News
 from pytest_pveha.faults.operator_steps import owed, until_done
-from pytest_pveha.faults.storage import LOOKED_AT, UNDO, Disks, Undone, beyond_consent, fail_paths, paths_now
+from pytest_pveha.faults.storage import LOOKED_AT, UNDO, Disks, Undone, beyond_consent, paths_now
 from pytest_pveha.faults.verbs import TRIAL_GRACE, Broken, Faults, verb
 from pytest_pveha.handles import multipath, storages, timed_reads
 from pytest_pveha.handles.multipath import Path
@@ -25,9 +24,6 @@ from pytest_pveha.inventory.people import Consent
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.operator import LOOK, ask_operator
-
-_IN_QEMU = ("iscsidirect", "zfs")
-"""Storage types whose iSCSI sessions QEMU opens itself, over one portal and without multipath."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +55,8 @@ class StoragePathLoss(Undone, Fault):
     """All of the storage's paths that are lost."""
     guests: tuple[str, ...]
     lasting: float
+    shared: Disks = ()
+    """The paths of other LUNs to the same portal, which are lost with them."""
 
     @property
     def reach(self) -> Reach:
@@ -72,9 +70,6 @@ class StoragePathLoss(Undone, Fault):
         site = observer.site
         if self.servers:
             check_free(observer, self.tag, self.nodes)
-            for storage in site.storages.defined().values():
-                if storage.type in _IN_QEMU and not storage.disabled and storage.server in (self.port, self._host):
-                    raise PreflightRefused(f"storage {storage.name} uses {self.port} too, and has no other path")
         for name in self.nodes:
             for lun in multipath.read(site.nodes[name], lvm=True).luns:
                 if not (lost := [path for path in lun.working if self._takes(name, path)]):
@@ -92,19 +87,11 @@ class StoragePathLoss(Undone, Fault):
         if dead := [f"{path} on {node}" for node, path in paths_now(observer, self.disks) if not path.works]:
             raise PreflightRefused(f"the path {dead[0]} is down already; look at `multipath -ll` there")
 
-    @property
-    def _host(self) -> str:
-        return self.servers[0][0]
-
     def _takes(self, node: str, path: Path) -> bool:
-        filtered = path.session is not None and path.session.portal in self.servers
-        return filtered or (node, path.device) in self.failed
+        return path.is_cut_with(self.servers) or (node, path.device) in self.failed
 
     def inject(self, observer: Observer) -> None:
-        traffic = [rules.Traffic((address,), tcp=port) for address, port in self.servers]
-        for name in self.nodes if traffic else ():
-            rules.add(observer.site.nodes[name], self.tag, *traffic, deadline=observer.site.clock.deadline(READ))
-        fail_paths(observer, self.failed)
+        self.cut(observer)
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether each node has noticed that these paths don't work."""
@@ -132,10 +119,12 @@ def storage_path_loss(
     portals = {path.session.portal if path.session and path.session.filtered else None for _, path in lost}
     servers = tuple(filter(None, portals)) if None not in portals and lost == to_port else ()
     nodes, disks = tuple(dict.fromkeys(name for name, _ in lost)), tuple((name, path.device) for name, path in lost)
-    seconds, failed = parse_duration(lasting), () if servers else disks
+    if alone := [name for name, portal in storage.in_qemu.items() if portal in servers]:
+        raise PreflightRefused(f"storage {alone[0]} uses {link.port} too, and has no other path")
+    seconds, failed, shared = parse_duration(lasting), () if servers else disks, storage.shared(nodes, servers)
     return faults.run.break_with(
         lambda tag: StoragePathLoss(
-            tag, nodes, storage.name, link.port, servers, failed, disks, storage.guests_on(nodes), seconds
+            tag, nodes, storage.name, link.port, servers, failed, disks, storage.guests_on(nodes), seconds, shared
         ),
         StoragePathLoss.kind,
         (storage.name,),
@@ -170,13 +159,15 @@ class StorageFailover(Fault):
     in_use: Disks
     """Those of the paths that get the requests."""
     guests: tuple[str, ...]
+    shared: Disks = ()
+    """The paths of the server's other LUNs, which fail over with them."""
 
     @property
     def reach(self) -> Reach:
         return Reach(frozenset(), costs_membership=False, guests=GuestLoss(hung=frozenset(self.guests)))
 
     def causes(self) -> News:
-        return News(paths=tuple(device for _, device in self.disks))
+        return News(paths=tuple(device for _, device in self.disks + self.shared))
 
     def summon(self, observer: Observer) -> None:
         if operator := self._means(observer).operator:
@@ -186,12 +177,12 @@ class StorageFailover(Fault):
     def preflight(self, observer: Observer) -> None:
         """Refuse unless the other controller can be reached, and the nodes wait long enough for it."""
         site, outage = observer.site, self._means(observer).outage
-        storage = served(site, self.storage, lambda: site.clock.deadline(READ))
-        for node, lun, path in storage.paths():
-            if not path.works:
+        storage = served(site, self.storage, lambda: site.clock.deadline(READ), machine=True)
+        for node, lun in ((node, lun) for node, luns in storage.all_luns.items() for lun in luns):
+            if dead := [path for path in lun.paths if not path.works]:
                 raise PreflightRefused(
-                    f"the path {path} of {lun} is down on {node}, and may be the one to the other controller; look at "
-                    f"`multipath -ll` there"
+                    f"the path {dead[0]} of {lun} is down on {node}, and may be the one to the other controller; look "
+                    f"at `multipath -ll` there"
                 )
             if not lun.device and len(lun.paths) > 1:
                 raise PreflightRefused(f"{node} uses {lun} without multipath, so it can't change to another path")
@@ -284,9 +275,11 @@ def storage_failover(faults: Faults, storage: Served, *, at_most: str = "10 min"
         raise PreflightRefused(f"nobody can fail storage {storage.name} over; add storages.{storage.name}.failover")
     disks = tuple((node, path.device) for node, _, path in storage.paths())
     in_use = tuple((node, path.device) for node, _, path in storage.paths() if path.in_use)
+    site = faults.run.site
+    whole = served(site, storage.name, lambda: site.clock.deadline(READ), machine=True)
     return faults.run.break_with(
         lambda tag: StorageFailover(
-            storage.name, tag.split("-", 2)[2], nodes, storage.servers, disks, in_use, storage.guests
+            storage.name, tag.split("-", 2)[2], nodes, storage.servers, disks, in_use, whole.guests, whole.shared(nodes)
         ),
         StorageFailover.kind,
         (storage.name,),

@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import math
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -77,6 +77,10 @@ class Path:
     def source(self) -> str:
         """The node's end: a NIC, an address or a WWPN. Empty if it isn't shown."""
         return self.session.source if self.session else self.hba
+
+    def is_cut_with(self, portals: Collection[Server]) -> bool:
+        """Return whether firewall rules against these portals take this path."""
+        return self.session is not None and self.session.filtered and self.session.portal in portals
 
     def __str__(self) -> str:
         return f"{self.device} to {self.port}" if self.port else self.device

@@ -1,4 +1,7 @@
-"""A storage that one server or SAN provides to all nodes, with everything that depends on it."""
+"""A storage that one server or SAN provides to all nodes, with everything that depends on it.
+
+Only ``served`` works out what else a storage's fault takes away. Faults, interlock, plan and audits use its result.
+"""
 
 from __future__ import annotations
 
@@ -10,9 +13,9 @@ from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError, SiteError
 from pytest_pveha.handles import multipath, storages
 from pytest_pveha.handles.guest_devices import Drive
-from pytest_pveha.handles.multipath import Lun, Path, San, Server
+from pytest_pveha.handles.multipath import Lun, Path, San, Server, portal_name
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.storages import ISCSI, LVM, NFS, Defined
+from pytest_pveha.handles.storages import ISCSI, LVM, NFS, SERVED, Defined, Mount
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +38,7 @@ class Served:
     servers: tuple[Server, ...]
     """Addresses and ports. Fibre Channel has none."""
     guests: tuple[str, ...]
-    """Running guests, with or without HA, that have a disk or medium there."""
+    """Running guests, with or without HA, that have a disk or medium there, or on another storage that goes with it."""
     gives_up: float | None
     """Seconds after which the first node fails requests; None if none does."""
     gives_up_by: str
@@ -49,6 +52,10 @@ class Served:
     """Whether LVM uses one of its LUNs. A node's list of storages then hangs as long as that LUN does."""
     boots: tuple[str, ...] = ()
     """The nodes whose own system would hang with it."""
+    neighbours: Mapping[str, tuple[Lun, ...]] = field(default_factory=dict)
+    """Each node's other LUNs that lose a working path with it."""
+    in_qemu: Mapping[str, Server] = field(default_factory=dict)
+    """Other storages whose only portal is one of ``servers``, each with that portal."""
 
     @property
     def is_readable(self) -> bool:
@@ -57,7 +64,24 @@ class Served:
     @property
     def late(self) -> float:
         """Seconds that multipath may add to a cut of all paths."""
-        return max((lun.late for _, lun, _ in self.paths()), default=0.0)
+        return max((lun.late for luns in self.all_luns.values() for lun in luns), default=0.0)
+
+    @property
+    def all_luns(self) -> dict[str, tuple[Lun, ...]]:
+        """Each node's LUNs of this storage, and their neighbours."""
+        nodes = {**self.luns, **self.neighbours}
+        return {node: (*self.luns.get(node, ()), *self.neighbours.get(node, ())) for node in nodes}
+
+    def shared(self, nodes: Iterable[str], cut: Iterable[Server] | None = None) -> tuple[tuple[str, str], ...]:
+        """Return the neighbours' working paths on these nodes as (node, disk): all, or those that this cut takes."""
+        portals = None if cut is None else set(cut)
+        return tuple(
+            (node, path.device)
+            for node in nodes
+            for lun in self.neighbours.get(node, ())
+            for path in lun.working
+            if portals is None or path.is_cut_with(portals)
+        )
 
     def guests_on(self, nodes: Iterable[str]) -> tuple[str, ...]:
         names = set(nodes)
@@ -79,9 +103,11 @@ def luns_of(storage: Defined, san: San) -> tuple[Lun, ...]:
     return san.of_group(storage.group) if storage.type == LVM else ()
 
 
-def served(site: Site, name: str, deadline: Callable[[], Deadline]) -> Served:
-    """Return that storage's present state. Includes the guests on other storages of the same server, which hang with
-    it.
+def served(site: Site, name: str, deadline: Callable[[], Deadline], *, machine: bool = False) -> Served:
+    """Return that storage's present state, with all that hangs when its TCP ports are cut off.
+
+    Args:
+        machine: with all that hangs when its server pauses, whatever the port or protocol.
 
     Raises:
         SiteError: the storage doesn't exist, has no server, or a node doesn't report how it reaches it.
@@ -93,35 +119,53 @@ def served(site: Site, name: str, deadline: Callable[[], Deadline]) -> Served:
     if storage.type != NFS and not storage.may_be_on_san:
         raise ProtocolError(f"storage {name} is of type {storage.type}; its server can't be cut off")
     sans = {
-        node.name: multipath.read(node, deadline(), lvm=True)
-        for node in site.nodes
-        if any(other.on(node.name) and (other is storage or other.type == ISCSI) for other in _on_sans(defined))
+        node.name: multipath.read(node, deadline(), lvm=True) for node in site.nodes if machine or storage.type != NFS
     }
     mounted = {
-        (other.name, node.name): storages.nfs_server(node, other, deadline())
-        for other in defined.values()
+        node.name: storages.mounts(node.command(deadline(), "cat", "/proc/mounts"))
         for node in site.nodes
-        if other.type == NFS and other.on(node.name)
+        if machine or storage.type == NFS
     }
     # a LUN that was removed from the SAN leaves a map without a working path
     own = {node: tuple(lun for lun in luns_of(storage, san) if lun.working) for node, san in sans.items()}
     luns = {node: found for node, found in own.items() if found and storage.on(node)}
-    servers = {(way.server, way.port) for (of, _), way in mounted.items() if of == name} | _portals(storage, sans, luns)
+    servers = _nfs_servers(storage, mounted) | _portals(storage, sans, luns)
     hosts = {address for address, _ in servers}
-    lost = [
-        (node, lun) for node, san in sans.items() for lun in san.luns if lun in luns.get(node, ()) or _at(lun, hosts)
+    ports = {path.port for found in luns.values() for lun in found for path in lun.paths if path.port}
+
+    def goes(path: Path) -> bool:
+        if not machine:
+            return path.is_cut_with(servers)
+        return path.port in ports or (path.session is not None and path.session.portal[0] in hosts)
+
+    neighbours = {
+        node: others
+        for node, san in sans.items()
+        if (others := tuple(lun for lun in san.luns if lun not in luns.get(node, ()) and any(map(goes, lun.working))))
+    }
+    lost = [(node, lun) for node, found in luns.items() for lun in found]
+    paused = lost + [(node, lun) for node, found in neighbours.items() for lun in found]
+    # without multipath, nothing changes to a path that is left
+    lost += [(node, lun) for node, lun in paused[len(lost) :] if not lun.device or all(map(goes, lun.working))]
+    silent = [
+        (node, mount)
+        for node, table in mounted.items()
+        for mount in table
+        if mount.option("addr") in hosts and (machine or mount.is_nfs)
     ]
-    silent = {key: way for key, way in mounted.items() if way.server in hosts}
-    limits = [(way.gives_up, node, way.why) for (_, node), way in silent.items() if way.gives_up is not None]
+    ways = [(node, storages.nfs_server(node, mount)) for node, mount in silent if mount.is_nfs]
+    limits = [(way.gives_up, node, way.why) for node, way in ways if way.gives_up is not None]
     limits += [(seconds, node, why) for node, lun in lost for seconds, why in _patience(lun)]
     first = min(limits, key=lambda limit: limit[0], default=None)
-    behind = {
-        name,
-        *(of for of, _ in silent),
-        *_on_luns(defined, sans, lost),
-        *_folders(site, defined, hosts, deadline),
-    }
-    drives = _drives(site, behind, deadline)
+    in_qemu = _in_qemu(defined, servers | {(host, SERVED[ISCSI]) for host in hosts if machine})
+    behind = {name, *in_qemu, *_on_luns(defined, sans, paused)}
+
+    def hangs(node: str, drive: Drive) -> bool:
+        path = defined[drive.storage].path if drive.storage in defined else drive.volume
+        return drive.storage in behind or (node, _mount_of(path, mounted.get(node, ()))) in silent
+
+    drives = [(sid, node, drive) for sid, node, drive in _drives(site, deadline) if hangs(node, drive)]
+    boots = {node for node, lun in lost if lun.holds_root} | {node for node, mount in silent if mount.target == "/"}
     return Served(
         name,
         storage.type,
@@ -133,8 +177,29 @@ def served(site: Site, name: str, deadline: Callable[[], Deadline]) -> Served:
         luns,
         {node: image for _, node, drive in drives if (image := _image(storage, drive))},
         any(volume.lun == lun for node, lun in lost for volume in sans[node].volumes),
-        tuple(sorted({node for node, lun in lost if lun.holds_root})),
+        tuple(sorted(boots)),
+        neighbours,
+        in_qemu,
     )
+
+
+def _nfs_servers(storage: Defined, mounted: Mapping[str, list[Mount]]) -> set[Server]:
+    """Return the servers from which the nodes have mounted that storage, if it is NFS."""
+    servers = set()
+    for node in filter(storage.on, mounted if storage.type == NFS else ()):
+        mount = next((one for one in mounted[node] if one.target == storage.path and one.is_nfs), None)
+        if mount is None:
+            raise ProtocolError(f"node {node} has no NFS mounted at {storage.path}, the path of {storage.name}")
+        way = storages.nfs_server(node, mount)
+        servers.add((way.server, way.port))
+    return servers
+
+
+def _in_qemu(defined: Mapping[str, Defined], portals: set[Server]) -> dict[str, Server]:
+    """Return the storages that QEMU reaches over one of these portals."""
+    names = {portal_name(portal): portal for portal in portals}
+    names |= {address: (address, port) for address, port in portals if port == SERVED[ISCSI]}
+    return {one.name: names[one.server] for one in defined.values() if one.in_qemu and one.server in names}
 
 
 def _on_sans(defined: Mapping[str, Defined]) -> Iterator[Defined]:
@@ -152,11 +217,6 @@ def _portals(storage: Defined, sans: Mapping[str, San], luns: Mapping[str, tuple
                 )
             sessions += own
     return {session.portal for session in sessions if session.filtered}
-
-
-def _at(lun: Lun, hosts: set[str]) -> bool:
-    """Return whether the LUN has no working path besides those to these addresses."""
-    return bool(lun.working) and all(path.session and path.session.portal[0] in hosts for path in lun.working)
 
 
 def _patience(lun: Lun) -> Iterator[tuple[float, str]]:
@@ -186,26 +246,19 @@ def _on_luns(defined: Mapping[str, Defined], sans: Mapping[str, San], lost: list
     return names | {one.name for one in unplaced if lost and one.type == LVM}
 
 
-def _folders(site: Site, defined: Mapping[str, Defined], hosts: set[str], deadline: Callable[[], Deadline]) -> set[str]:
-    """Return the storages in a folder that is mounted from one of these servers."""
-    names = set()
-    first = next(iter(site.nodes))
-    mounted = {mount.target: mount for mount in storages.mounts(first.command(deadline(), "cat", "/proc/mounts"))}
-    for storage in defined.values():
-        below = [at for at in mounted if storage.path == at or storage.path.startswith(f"{at.rstrip('/')}/")]
-        if storage.path and below and mounted[max(below, key=len)].option("addr") in hosts:
-            names.add(storage.name)
-    return names
+def _mount_of(path: str, table: Iterable[Mount]) -> Mount | None:
+    """Return the mount that has this path. Of two at the same place, the later one hides the other."""
+    above = [mount for mount in table if path and f"{path}/".startswith(f"{mount.target.rstrip('/')}/")]
+    return max(reversed(above), key=lambda mount: len(mount.target), default=None)
 
 
-def _drives(site: Site, behind: set[str], deadline: Callable[[], Deadline]) -> list[tuple[str, str, Drive]]:
-    """Return the drives of running guests on these storages, each with its guest and node."""
+def _drives(site: Site, deadline: Callable[[], Deadline]) -> list[tuple[str, str, Drive]]:
+    """Return the drives of all running guests, each with its guest and node."""
     return [
         (sid, row.node, drive)
         for sid, row in sorted(site.cluster.guests(deadline()).items())
         if row.status != "stopped" and not row.template
         for drive in site.cluster.hardware(sid, row.node, deadline()).drives
-        if drive.storage in behind
     ]
 
 

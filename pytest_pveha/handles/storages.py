@@ -56,6 +56,11 @@ class Defined:
     """lvm: its volume group."""
 
     @property
+    def in_qemu(self) -> bool:
+        """Return whether QEMU opens its iSCSI sessions itself, over one portal and without multipath."""
+        return not self.disabled and self.type in ("iscsidirect", "zfs")
+
+    @property
     def may_be_on_san(self) -> bool:
         """Return whether it is iSCSI, or shared LVM. Only the nodes know what is below that."""
         return not self.disabled and (self.type == ISCSI or (self.type == LVM and self.shared))
@@ -112,6 +117,10 @@ class Mount:
     type: str
     options: tuple[str, ...]
 
+    @property
+    def is_nfs(self) -> bool:
+        return self.type in ("nfs", "nfs4")
+
     def option(self, name: str) -> str | None:
         """Return an option's value; empty if it has none, None if the option is absent."""
         for option in self.options:
@@ -161,19 +170,13 @@ def volumes(node: Node, storage: str, deadline: Deadline | None = None, content:
     return frozenset(volume[1] for volume in lines if volume is not None)
 
 
-def nfs_server(node: Node, storage: Defined, deadline: Deadline | None = None) -> ServerPath:
-    """Return how the node's kernel reaches the server of that NFS storage. ProtocolError if it isn't mounted."""
-    mounted = mounts(node.command(deadline, "cat", "/proc/mounts"))
-    nfs_mount = next(
-        (mount for mount in mounted if mount.target == storage.path and mount.type in ("nfs", "nfs4")), None
-    )
-    if nfs_mount is None:
-        raise ProtocolError(f"node {node.name} has no NFS mounted at {storage.path}, the path of {storage.name}")
-    server, port = nfs_mount.option("addr"), nfs_mount.option("port")
+def nfs_server(node: str, mount: Mount) -> ServerPath:
+    """Return how the node's kernel reaches the server of that NFS mount. ProtocolError if it names no address."""
+    server, port = mount.option("addr"), mount.option("port") or ""
     if not server:
-        raise ProtocolError(f"node {node.name}: /proc/mounts doesn't list the server's address of {storage.path}")
-    seconds, words = nfs_patience(nfs_mount)
-    return ServerPath(server, int(port) if port and port.isdigit() else SERVED[NFS], seconds, words)
+        raise ProtocolError(f"node {node}: /proc/mounts doesn't list the server's address of {mount.target}")
+    seconds, words = nfs_patience(mount)
+    return ServerPath(server, (port.isdigit() and int(port)) or SERVED[NFS], seconds, words)  # 0: ask rpcbind
 
 
 def nfs_patience(mount: Mount) -> tuple[float | None, str]:

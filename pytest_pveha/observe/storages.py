@@ -103,11 +103,14 @@ def active(storage: Served, nodes: Nodes) -> Condition:
     "Run “multipath -ll” and “iscsiadm -m session -P 1” on the node, and read “journalctl -u multipathd -u iscsid”",
 )
 def paths_back(storage: Served) -> Condition:
-    """Every path that worked when the test began works again, even if its disk has another name now."""
+    """Every path that worked when the test began works again, even if its disk has another name now.
+
+    That includes other LUNs behind the same portals, which the next fault must not find with one path less.
+    """
 
     def ask(observer: Observer) -> Answer:
         observer.look()
-        for name, luns in storage.luns.items():
+        for name, luns in storage.all_luns.items():
             for wwid, port in _working(luns) - _working(multipath.read(observer.site.nodes[name]).luns):
                 return no(f"{name} lacks a working path of LUN {wwid}{f' to {port}' if port else ''}")
         count = sum(path.works for _, _, path in storage.paths())

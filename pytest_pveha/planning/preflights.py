@@ -162,7 +162,8 @@ class Preflights:
             with maker(Faults(dry), target, parameter):
                 pass
             for fault in dry.faults:
-                if fault.reach.restoring is not None:  # only the fault knows the backup, its size and its storage
+                # only the fault knows the backup, its size and its storage, or the guests that hang with a storage
+                if fault.reach.restoring is not None or fault.reach.guests.hung:
                     yield from self._objections(fault.reach)
                 fault.preflight(self._observer)
         except PreflightRefused as refusal:

@@ -416,9 +416,6 @@ DIRECT = (
            "storage shared: a cut that the nodes undo by themselves after 45 s + 5 s of margin = 50 s is not below "
            "48 s, after which pve1 fails requests: guests would get errors and go read-only; cut it for less long, or "
            "have the nodes wait longer"),
-    Direct("storage.py", silent("10.99.0.12"),
-           "the server of storage shared is at 10.99.0.12, which is also pve2 on a corosync link*: cutting it would "
-           "take more than the storage"),
     Direct("rooms.py", FeedCut("feed-x", ()),
            "no node hangs on feed feed-x alone: nothing of it can be switched off"),
     Direct("network.py", RoomCut("pveha-0", ("pve1",), ("pve2",), TWO, "qnetd.lan", 5403),

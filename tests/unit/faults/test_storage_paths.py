@@ -11,13 +11,15 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from fake_site import fake_node, fake_observer
+from fake_site import fake, fake_node, fake_observer, state
 
 from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.errors import PreflightRefused, SiteError
-from pytest_pveha.faults import storage_paths
+from pytest_pveha.faults import rules, storage_paths
 from pytest_pveha.faults.catalogue import Faults
 from pytest_pveha.handles import multipath, ring_cards
+from pytest_pveha.handles.cluster import GuestRow
+from pytest_pveha.handles.guest_devices import Drive, Hardware
 from pytest_pveha.handles.multipath import Lun, Path, PhysicalVolume, San, Session
 from pytest_pveha.handles.storage_failover import Failover
 from pytest_pveha.handles.storage_health import HealthCommand
@@ -25,6 +27,7 @@ from pytest_pveha.handles.storage_server import Link, Served, served
 from pytest_pveha.handles.storages import Defined
 from pytest_pveha.judge.measures.storage import judge_failed_reads, judge_storage_stall
 from pytest_pveha.judge.records import FaultRecord, TestFacts
+from pytest_pveha.observe.storages import paths_back
 from pytest_pveha.readiness.checks import checks_about
 from pytest_pveha.record.kinds import Seen
 
@@ -201,6 +204,76 @@ def test_a_cut_that_would_do_harm_is_refused(site: Any, node: San, words: str) -
     observer = site(node)
     with pytest.raises(PreflightRefused, match=words):
         made(observer, "storage_cut", on="n1").preflight(observer)
+
+
+SECOND_LUN = replace(WHOLE, wwid="3699", paths=(replace(A, device="sdx"), replace(B, device="sdy")), device="dm-9")
+
+
+@pytest.mark.parametrize(
+    ("verb", "args", "disks"),
+    [
+        ("storage_path_loss", (Link(A.port),), {"sdb", "sdx"}),
+        ("storage_cut", (), {"sdb", "sdc", "sdx", "sdy"}),
+        ("storage_failover", (), {"sdb", "sdc", "sdx", "sdy"}),
+    ],
+)
+def test_errors_are_expected_on_all_paths_to_a_lost_portal(site: Any, verb: str, args: Any, disks: set[str]) -> None:
+    elsewhere = Lun("3677", (iscsi(2),), "dm-7")
+    observer = site(san(WHOLE, SECOND_LUN, elsewhere), failovers=TAKEOVER)
+    assert set(made(observer, verb, *args).causes().paths) == disks
+
+
+def test_only_a_failover_takes_other_luns_on_fibre_channel(site: Any) -> None:
+    other = replace(SECOND_LUN, paths=tuple(replace(path, device=f"{path.device}x") for path in FIBRE), queues=0.0)
+    observer = site(san(over(*FIBRE), other), failovers=TAKEOVER)
+    cut = made(observer, "storage_cut")
+    assert (set(cut.causes().paths), cut.gives_up) == ({"sdb", "sdc"}, 120)
+    with pytest.raises(PreflightRefused, match="LUN 3699"):
+        made(observer, "storage_failover").preflight(observer)
+
+
+def test_the_paths_of_other_luns_must_return_too(site: Any) -> None:
+    before = storage(site(san(WHOLE, SECOND_LUN)))
+    lacking = replace(SECOND_LUN, paths=SECOND_LUN.paths[:1])
+    assert paths_back(before).ask(site(san(WHOLE, lacking))).verdict == "no"
+
+
+def nas(site: Any, *mounts: str) -> Any:
+    """Return an observer of a site whose NFS server also has a LUN that doesn't queue."""
+    nfs = Defined("vault", "nfs", True, IMAGES, path="/mnt/pve/vault")
+    folder = Defined("folder", "dir", True, IMAGES, path="/srv/nas/images")
+    observer = site(san(replace(UNQUEUED, paths=(A,))), also=(nfs, folder, replace(LVM, name="lun")))
+    table = "\n".join(["nas:/a /mnt/pve/vault nfs4 hard,port=0,addr=10.0.0.8", *mounts])
+    for node in observer.site.nodes:
+        state(node, command=table)
+    disks = {"vm:1": ("vault", ""), "vm:2": ("lun", ""), "vm:3": ("folder", ""), "ct:4": ("", "/srv/nas/data")}
+    state(
+        observer.site.cluster,
+        guests={sid: GuestRow(sid, "", "n2", "running", None, 0) for sid in disks},
+        hardware=lambda sid: fake(Hardware, drives=(Drive("scsi0", *disks[sid], False, False),)),
+    )
+    return observer
+
+
+def test_the_cut_of_an_nfs_server_spares_its_other_services(site: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    dropped: list[rules.Traffic] = []
+    monkeypatch.setattr(rules, "add", lambda node, tag, *traffic, deadline: dropped.extend(traffic))
+    observer = nas(site, "//nas/share /srv/nas cifs soft,addr=10.0.0.8")
+    fault = made(observer, "storage_cut")
+    fault.inject(observer)
+    assert (fault.guests, fault.gives_up) == (("vm:1",), None)
+    assert {one.tcp or one.udp for one in dropped} == {2049, 111, (2049, 2049), (111, 111)}
+
+
+def test_other_nfs_mounts_of_the_server_go_with_it(site: Any) -> None:
+    seen = storage(nas(site, "nas:/b /srv/nas nfs soft,timeo=100,retrans=1,addr=10.0.0.8"))
+    assert (seen.guests, seen.gives_up) == (("ct:4", "vm:1", "vm:3"), 20)
+
+
+def test_a_failover_takes_all_that_the_server_provides(site: Any) -> None:
+    observer = nas(site, "//nas/share /srv/nas cifs soft,addr=10.0.0.8")
+    seen = served(observer.site, "vault", lambda: observer.site.clock.deadline(10), machine=True)
+    assert (seen.guests, seen.gives_up) == (("ct:4", "vm:1", "vm:2", "vm:3"), 5)
 
 
 TAKEOVER = {"vault": Failover(60.0, Folder(), ("true",), ("false",))}
