@@ -219,7 +219,7 @@ class Objectives(Block):
     packet_loss: Annotated[float, Field(ge=0, le=100)] = 0.0
     """Greatest share of lost pings between rooms."""
     settle: PositiveDuration = 1200.0
-    """Longest time after healing until the site is as it was before the test."""
+    """Longest time after healing until the site is as it was before the test. Progress starts it anew."""
 
     def tier(self, name: str, scenario: str | None = None) -> Tier:
         """Return the objectives of that tier in that scenario.

@@ -16,6 +16,7 @@ _NAMED: Final = 5
 _MOST_GUESTS, _MOST_OUTAGES = 100, 400
 """How many rows the report's tables have."""
 
+_UNSEEN: Final = "live migration only"
 _SEEN_BY: Final = {
     "application": "probes of its application",
     "port": "probes of its ports",
@@ -55,12 +56,14 @@ def table(verdict: Mapping[str, Any], names: Mapping[str, str]) -> dict[str, Any
 def lines(verdict: Mapping[str, Any]) -> list[str]:
     """Return the line for the terminal, if any guest was down."""
     guests = _by_guest(verdict)
-    told = [
-        f"{sid} {_total(rows)}" + (f" (by healing: {healing})" if (healing := _total(rows, "healing")) else "")
-        for sid, rows in list(guests.items())[:_NAMED]
-    ]
+    told = [_in_short(sid, rows) for sid, rows in list(guests.items())[:_NAMED]]
     told += [f"{len(guests) - _NAMED} more in the report"] * (len(guests) > _NAMED)
     return [words.clean(f"downtime: {'; '.join(told)}")] if told else []
+
+
+def _in_short(sid: str, rows: Sequence[Row]) -> str:
+    total, healing = _total(rows), _total(rows, "healing")
+    return f"{sid} {total} (by healing: {healing})" if healing and total != _UNSEEN else f"{sid} {total}"
 
 
 def _by_guest(verdict: Mapping[str, Any]) -> dict[str, list[Row]]:
@@ -78,7 +81,7 @@ def _total(rows: Sequence[Row], cause: str | None = None) -> str:
     """Return the sum of the outages with that cause, or of all; empty if there is none."""
     rows = [row for row in rows if cause in (None, row["cause"])]
     if all(row["observed"] == "migration" for row in rows):
-        return "live migration only" if rows else ""
+        return _UNSEEN if rows else ""
     rows = [row for row in rows if row["observed"] != "migration"]
     open_ended = any(row["high"] is None for row in rows)
     return "at least " * open_ended + durations.duration(sum(map(_middle, rows)))

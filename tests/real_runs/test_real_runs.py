@@ -28,6 +28,7 @@ class Judged:
     verdict: str
     tests: dict[str, dict[str, Any]]
     unhealed: list[str]
+    downtime: list[dict[str, Any]]
 
 
 @cache
@@ -41,6 +42,7 @@ def judged(name: str) -> Judged:
         verdict["verdict"],
         {test["id"].rpartition("::")[2]: test for test in verdict["tests"]},
         [fault.fault for fault in gather(lines).faults if fault.before is not None and fault.healed != "yes"],
+        verdict.get("downtime", []),
     )
 
 
@@ -74,3 +76,23 @@ def test_the_bounds_contain_the_true_time(
     (claim,) = (claim for claim in claims if (claim["measure"], claim["subject"]) == (measure, subject))
     assert claim["low"] <= most
     assert claim["high"] >= least
+
+
+def test_the_verdict_lists_each_outage_that_an_independent_probe_saw() -> None:
+    """That probe's gap includes up to half a second between its own connects, and a process lacks its guest's boot."""
+    rows = sorted(judged("67db87be").downtime + judged("6b6b3134").downtime, key=lambda row: row["guest"])
+    down, truths = set(), []
+    for _, _, sid, event, *gap in map(str.split, (HERE / "night_truth.txt").read_text().splitlines()):
+        if event == "DOWN":
+            down.add(sid)
+        elif sid in down:
+            truths.append((sid, float(gap[0].removeprefix("gap="))))
+    truths.sort(key=lambda truth: truth[0])
+    assert len(truths) == 43
+    for row, (sid, seconds) in zip(rows, truths, strict=True):
+        assert row["guest"] == sid
+        assert row["low"] <= seconds <= row["high"] + (20 if row["observed"] == "process" else 0.5)
+    by_healing = [(sid, seconds) for row, (sid, seconds) in zip(rows, truths, strict=True) if row["cause"] == "healing"]
+    assert [one for one in by_healing if one[1] > 1] == [("ct:103", 16.85), ("ct:103", 25.44), ("ct:103", 82.3)]
+    assert len(by_healing) == 12
+    assert {row["cause"] for row in rows} == {"fault", "healing"}

@@ -5,11 +5,13 @@ from __future__ import annotations
 from contextlib import suppress
 from itertools import takewhile
 
+from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles import start_all
 from pytest_pveha.handles.cluster import RecentTask
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.snapshot import Snapshot
+from pytest_pveha.terms.changes import SLACK
 from pytest_pveha.terms.placement import Placement
 from pytest_pveha.terms.tasks import BACKUP, What, task_type
 
@@ -32,7 +34,7 @@ def shutdowns_after_boot(observer: Observer, found: Snapshot, sid: str, node: st
     Raises:
         SiteError: the node's tasks or journal can't be read.
     """
-    site, since = observer.site, found.configured_at or observer.opened
+    site, since = observer.site, (found.configured_at or observer.opened) - SLACK / SECOND
     of_the_node = start_all.tasks_since(site.nodes[node], since)
 
     def is_shutdown(task: RecentTask) -> bool:
