@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Hashable, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 
@@ -27,6 +27,7 @@ from pytest_pveha.observe.copies import Original, RestoredCopy, age, original
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.kinds import BackupLine, Note
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.tasks import REMOVALS
 
 EARLIER = 5
 """Seconds before the plan from which on tasks count as the fault's own, because clocks differ."""
@@ -144,6 +145,10 @@ class GuestRestored(Fault):
                 return
             observer.site.clock.sleep(STEP)
 
+    def healing_marks(self, observer: Observer) -> Iterable[Hashable]:
+        """Return how much the task that destroys the copy has logged: wiping a large disk takes long."""
+        return [len(observer.site.cluster.task_log(upid, self.node)) for upid in self._removals(observer)]
+
     def healed(self, observer: Observer) -> Answer:
         """Whether the copy, its disks and our restore are gone. Another guest under that number stays."""
         site = observer.site
@@ -176,6 +181,8 @@ class GuestRestored(Fault):
             return bool(tasks) and self._free_leftover(observer, tasks[0])
         if not self.owns(settings, restored=bool(tasks)):
             return False
+        if self._removals(observer):  # a second one would only fail at the lock
+            return True
         running = next((task for task in tasks if task.running), None)
         if running is not None:
             site.copies.stop_task(running.upid, self.node, deadline(READ))
@@ -190,6 +197,11 @@ class GuestRestored(Fault):
         else:
             site.copies.destroy(self.copy, self.node, deadline(READ))
         return True
+
+    def _removals(self, observer: Observer) -> list[str]:
+        """Return the running tasks that destroy the copy."""
+        tasks, number = observer.site.cluster.recent_tasks(self.since), GuestId.of(self.copy).number
+        return [task.upid for task in tasks if task.type in REMOVALS and task.id == number and task.took is None]
 
     def _adopted(self, observer: Observer, task: TaskState, settings: Mapping[str, str]) -> list[str]:
         """Return the keys ``unusedN`` whose volumes the restore found under its number, and didn't create."""

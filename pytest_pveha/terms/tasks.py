@@ -72,6 +72,7 @@ POWER_OFF: Final = "poweroff"
 ASK_TO_MOVE: Final = "hamigrate"
 BACKUP: Final = "vzdump"
 STARTS: Final = ("qmstart", "vzstart")
+REMOVALS: Final = ("qmdestroy", "vzdestroy")
 START_ALL: Final = "startall"
 STOP_ALL: Final = "stopall"
 """Also what a node that shuts down runs (pve-manager, services/pve-guests.service)."""
@@ -97,7 +98,7 @@ TYPES: Final[Mapping[str, TaskType]] = {
         (("qmdelsnapshot", "vzdelsnapshot"), TaskType(busy=True)),
         (("qmrollback", "vzrollback"), TaskType(What.DOWN | What.CONFIGURED, busy=True)),
         (("qmrestore", "vzrestore"), TaskType(What.DOWN | What.STARTED | What.CONFIGURED, busy=True, copies=True)),
-        (("qmdestroy", "vzdestroy"), TaskType(What.DOWN | What.EXISTS | What.HA_STATE | What.CONFIGURED)),
+        (REMOVALS, TaskType(What.DOWN | What.EXISTS | What.HA_STATE | What.CONFIGURED)),
         (("qmcreate", "vzcreate"), TaskType(What.EXISTS | What.CONFIGURED)),
         (("qmconfig", "qmtemplate", "vztemplate"), TaskType(What.CONFIGURED)),
         (("qmclone", "vzclone", "qmmove", "move_volume"), TaskType(What.CONFIGURED, busy=True, copies=True)),

@@ -3,6 +3,7 @@
 import pytest
 
 from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.observe import ha
 
 
 @pytest.mark.destructive(blast="one node", expected="10 min", breaks=["partition"])
@@ -31,6 +32,24 @@ def test_longer_than_declared(victim, guests, faults, run):
     run.watch(guests)
     with faults.partition(Nodes([victim]), at_most="1 min"):
         run.hold("5 min")
+
+
+@pytest.mark.destructive(blast="one node", expected="30 min", breaks=["clean-power-off"])
+@pytest.mark.roles("other")
+def test_evacuation_outlasts_its_fault(victim, guests, faults, run):
+    """A shutdown whose migrations take longer than the fault was declared for."""
+    run.watch(guests)
+    with faults.clean_power_off(victim, at_most="10 min"):
+        run.expect(ha.shut_down(victim))
+
+
+@pytest.mark.destructive(blast="one node", expected="30 min", breaks=["clean-power-off"])
+@pytest.mark.roles("other")
+def test_healed_during_the_evacuation(victim, guests, faults, run):
+    """A shutdown that is healed at once, as after Ctrl-C."""
+    run.watch(guests)
+    with faults.clean_power_off(victim):
+        pass
 
 
 @pytest.mark.destructive(blast="minority of two", expected="10 min", breaks=["partition"])

@@ -165,6 +165,18 @@ def test_a_node_that_alone_could_undo_it_is_named(here: Place) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("test", ["evacuation_outlasts_its_fault", "healed_during_the_evacuation"])
+def test_nothing_interrupts_an_evacuation_that_progresses(here: Place, test: str) -> None:
+    """Neither the sentinel, nor a dead-man, nor healing, although the migrations take twenty minutes."""
+    slow = {"guest_memory": "32 GiB", "node_memory": "512 GiB", "migration_bandwidth": "28 MiB"}
+    run = played(here, here.inventory(shutdown_policy="migrate", **slow), test)
+    assert kinds(run) == [f"fault.{step}" for step in ("plan", "arm", "inject", "effect", "heal", "healed", "close")]
+    assert kinds(run, answer="yes") == ["fault.effect", "fault.healed"]
+    assert not [line for line in run.journal if line.data.get("requested")]
+    assert [line.data["outcome"] for line in run.journal if line.kind == "test.close"][-1] == "passed", run.output
+
+
+@pytest.mark.slow
 def test_a_fault_may_not_last_longer_than_declared(here: Place) -> None:
     """The sentinel ends it before the dead-man does, and the campaign with it."""
     run = played(here, here.inventory(), "longer_than_declared")

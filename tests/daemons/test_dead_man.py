@@ -154,6 +154,18 @@ def test_disarmed_it_never_fires(place: Place, outlives_reboot: bool) -> None:
     assert not place.undone()
 
 
+def test_postponed_it_counts_anew_and_still_fires(place: Place) -> None:
+    wait = 4 * SOON
+    armed = place.dead_men.arm(FAULT, undo(outlives_reboot=True), wait)
+    place.pause(2 * SOON)
+    postponed = place.moment()
+    place.dead_men.postpone(FAULT, armed)
+    assert place.comes(place.undone, within=wait + LATE)
+    _, high = acted_between(place)
+    assert high >= postponed + wait
+    nothing_left(place)
+
+
 def test_one_that_outlives_a_restart_counts_anew(place: Place) -> None:
     """After a power cut it is armed again, waits its whole time, acts, and can be cleared away."""
     wait = 3 * SOON

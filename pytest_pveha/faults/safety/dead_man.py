@@ -263,7 +263,7 @@ class DeadMen:
             raise
 
     def postpone(self, fault: str, armed: Armed) -> None:
-        """Let the fault's timers begin anew.
+        """Let the fault's timers begin anew. Only for those that outlive a reboot: a stopped transient timer is gone.
 
         Raises:
             SiteError: one of them may still act at its old time.

@@ -124,7 +124,7 @@ class Session:
 
         Args:
             at_most: seconds that the fault may last; ``grace`` seconds later the nodes undo it themselves. They begin
-                anew while the test waits for work that progresses.
+                anew while the test waits for work that progresses, unless a reboot would undo the fault.
             trial: this is a short trial before the fault that the test is about.
             unattended: every node must undo it by itself while the ``with`` is open.
 
@@ -158,7 +158,7 @@ class Session:
             armed = _arm(fault, name, plan, observer, dead_men, at_most + grace)
             FaultArm(name, armed.nodes, armed.seconds, armed.outlives_reboot).write_to(observer.write)
             _tell_how_few(fault, name, observer, armed)
-            if not trial and not fault.reach.act.undone_by:
+            if not trial and (armed.outlives_reboot or not armed.nodes):
                 self._terms[name] = _Term(armed, at_most, observer.site.clock.now().mono)
             # a look may take ten seconds: a trial that it makes longer is over right after it
             if not fault.is_background:

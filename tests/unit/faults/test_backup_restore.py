@@ -9,6 +9,7 @@ from fake_site import NOW, fake_node, fake_observer, methods
 
 from pytest_pveha.errors import PreflightRefused, Unreachable
 from pytest_pveha.faults.backup_restore import GuestRestored
+from pytest_pveha.handles.cluster import RecentTask
 from pytest_pveha.handles.isolation import addresses, hazards, isolated, open_links
 from pytest_pveha.handles.node import Processes
 from pytest_pveha.handles.restored_guests import Created, TaskState, dead_man
@@ -43,6 +44,7 @@ class Copies:
     tasks: tuple[TaskState, ...] = ()
     number_free: bool = True
     silent: bool = False
+    others: tuple[RecentTask, ...] = ()
     told: list[str] = field(default_factory=list)
 
     def settings(self) -> dict[str, str] | None:
@@ -78,7 +80,8 @@ def observer(copies: Copies, disks: dict[str, int] | None = None) -> Observer:
     """Return an observer of one node, on which no guest runs."""
     answers = methods(copies, "settings", "restores", "free", "created", "stop_task", "unlock", "destroy")
     node = fake_node(processes=Processes({}, "a boot", NOW, NOW))
-    return fake_observer(nodes=[node], copies=answers, backups=dict(disks=disks or {}))
+    cluster = dict(recent_tasks=lambda: copies.others)
+    return fake_observer(nodes=[node], copies=answers, backups=dict(disks=disks or {}), cluster=cluster)
 
 
 @pytest.mark.parametrize(
@@ -125,6 +128,15 @@ def test_a_restore_under_way_is_ended_first() -> None:
     assert copies.told == ["stop task", "unlock", "destroy"]
     FAULT.heal(observer(copies))
     assert copies.told == ["stop task", "unlock", "destroy"]
+
+
+@pytest.mark.parametrize(
+    ("number", "took", "told"), [("9000", None, []), ("9000", 3, ["destroy"]), ("7", None, ["destroy"])]
+)
+def test_a_copy_is_not_destroyed_again_while_that_runs(number: str, took: int | None, told: list[str]) -> None:
+    copies = Copies(dict(OURS), (ENDED,), others=(RecentTask("qmdestroy", number, "u@pve!t", took),))
+    FAULT.heal(observer(copies))
+    assert copies.told == told
 
 
 def test_a_heal_without_an_inject_touches_nothing() -> None:
