@@ -23,9 +23,6 @@ WATCHDOG_CLIENT: Final = 60
 WATCHDOG_RESETS: Final = 10 + 2
 """From the last time that watchdog-mux fed the hardware: the timeout that it sets, and two for the reset."""
 
-LOCK: Final = 120.0
-"""How long a lock lasts after its last renewal (pve-cluster 9.1.6, pmxcfs/memdb.c, CFS_LOCK_TIMEOUT)."""
-
 FENCED: Final = (120.0, 140.0)
 """From a node's loss until it is fenced. Its lock expires 120 s after its last renewal, up to a round before the loss,
 and the CRM needs two tries to take it."""
