@@ -90,5 +90,7 @@ def _total(rows: Sequence[Row], cause: str | None = None) -> str:
 def _lasted(row: Row) -> str:
     if row["high"] is None:
         return f"at least {durations.duration(row['low'])}" if row["low"] else "not measured"
-    high = durations.duration(row["high"])
-    return f"{durations.duration(row['low'])} to {high}" if row["low"] else f"at most {high}"
+    low, high = durations.duration(row["low"]), durations.duration(row["high"])
+    if not row["low"]:
+        return f"at most {high}"
+    return low if low == high else f"{low} to {high}"
