@@ -13,13 +13,13 @@ from pytest_pveha.assess.subject import Subject, observer_of
 from pytest_pveha.errors import AuthRefused, SiteError
 from pytest_pveha.handles.migration import known_by_file, refusals
 from pytest_pveha.handles.node import Node
+from pytest_pveha.inventory.rooms import room_count
 from pytest_pveha.observe.condition import ask
 from pytest_pveha.readiness import backups, ceph, migration, organisation, outage, quiet, storage
 from pytest_pveha.readiness.bmcs import bmcs_respond
 from pytest_pveha.readiness.check import PARTS, Check, CheckResult
 from pytest_pveha.readiness.checks import checks_about
 from pytest_pveha.readiness.unseen import NO_RIGHT, UNDECLARED
-from pytest_pveha.selection.needs import room_count
 from pytest_pveha.terms.finding import Finding
 
 Need = Literal["ssh", "inventory", "bmc"]

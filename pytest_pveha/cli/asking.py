@@ -25,6 +25,7 @@ from pytest_pveha.planning.documents import ask_papers
 from pytest_pveha.planning.losses import ask_losses
 from pytest_pveha.planning.other_runs import ask_others
 from pytest_pveha.planning.predictions import PREDICTIONS
+from pytest_pveha.planning.readiness import ask_configuration
 from pytest_pveha.planning.rights import ask_rights
 from pytest_pveha.readiness.checks import CHECKS, blocking_checks
 from pytest_pveha.readiness.organisation import date_of
@@ -59,6 +60,7 @@ def ask_site(inventory: InventoryFile) -> Generator[PreflightAnswer, None, None]
                 yield from _names(inventory, views[0])
                 yield from ask_rights(inventory, observer)
                 yield from _readiness(inventory, observer, problems)
+                yield from ask_configuration(inventory, observer)
                 yield from ask_losses(inventory, observer)
                 yield from _predictions(inventory, observer)
             else:

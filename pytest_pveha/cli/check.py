@@ -23,7 +23,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         help="check an inventory, and whether its site is ready",
         description=(
             "Checks the inventory, then asks every API endpoint, node, BMC and the backup server once, read-only, "
-            "lists rights that the API token lacks, and runs those readiness checks that can refuse a test. A "
+            "lists rights that the API token lacks, and runs the readiness checks of a destructive run. A "
             "simulated site that is not running is started for the check and ended again. Exit code 0: ready; 1: not "
             "ready; 4: the inventory is wrong; 6: can't tell."
         ),
@@ -71,7 +71,7 @@ def run(options: argparse.Namespace) -> int:
             answers.append(asked)
             row("WARNING" if asked.warns else WORDS[asked.verdict], str(asked))
     say()
-    say(f"Only the checks that can refuse a test ran. All of them: pveha run {options.inventory} -m readiness")
+    say(f"A destructive run asks these checks. All of them: pveha run {options.inventory} -m readiness")
     return _conclude(answers)
 
 
@@ -82,7 +82,8 @@ def _consequence(bad: list[PreflightAnswer]) -> str:
     """Say what these answers mean for a run."""
     blocking = [answer for answer in bad if answer.blocks]
     if not blocking:
-        return "no test will be refused, but tests that need it will not pass"
+        harmless = all(answer.rejects for answer in bad)
+        return f"no test will be refused{'' if harmless else ', but tests that need it will not pass'}"
     if not (lasting := [answer for answer in blocking if not answer.passes]):
         return "destructive tests will be refused unless the work that is under way ends in time"
     if all(answer.only for answer in lasting):
@@ -97,6 +98,8 @@ def _conclude(given: list[PreflightAnswer]) -> int:
     wrong = [answer for answer in answers if answer.verdict == "no"]
     unknown = [answer for answer in answers if answer.verdict == "cant_tell"]
     then = _consequence([*wrong, *unknown])
+    if any(answer.rejects for answer in wrong):
+        then = f"every destructive run will be rejected; {then}"
     if wrong:
         say(f"NOT READY: {len(wrong)} of {count} answers are NO; {then}")
         return NOT_READY

@@ -1,11 +1,37 @@
-"""Find the tiebreaker's room among the site's rooms."""
+"""The site's rooms, and which of them is the tiebreaker's."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+
+from pytest_pveha.inventory import InventoryFile
 
 
 def third_room(rooms: Mapping[str, Sequence[str]]) -> str:
     """Return the room with the single node that is the tiebreaker between two larger rooms; empty if there is none."""
     lone = [room for room, nodes in rooms.items() if len(nodes) == 1]
     return lone[0] if len(rooms) == 3 and len(lone) == 1 else ""
+
+
+def room_count(inventory: InventoryFile) -> int:
+    """Return the number of rooms with nodes, without the room of a tiebreaker node.
+
+    Returns 0 if each node has a room of its own, or if a node names no room.
+    """
+    rooms = by_room(inventory)
+    if None in rooms or all(len(nodes) == 1 for nodes in rooms.values()):
+        return 0
+    return len(rooms) - bool(has_tiebreaker_node(inventory))
+
+
+def by_room(inventory: InventoryFile) -> dict[str | None, list[str]]:
+    rooms: dict[str | None, list[str]] = {}
+    for name, node in inventory.model.nodes.items():
+        rooms.setdefault(node.room, []).append(name)
+    return rooms
+
+
+def has_tiebreaker_node(inventory: InventoryFile) -> bool:
+    """Return whether a node that stands alone in a third room is the tiebreaker."""
+    named = {room: nodes for room, nodes in by_room(inventory).items() if room is not None}
+    return inventory.model.quorum_device is None and bool(third_room(named))

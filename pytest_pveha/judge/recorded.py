@@ -10,6 +10,7 @@ from pytest_pveha.judge import old_lines
 from pytest_pveha.record.kinds import AuditLine, ExpectLine, GateCheck, ListedTest, RunOpen
 from pytest_pveha.terms import expectations
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.levels import Levels
 
 NOT_THERE: Final = "not_there"
 """The answer to a question about something that the site doesn't have. It is listed as not proven and decides
@@ -26,6 +27,16 @@ def of_check(row: GateCheck) -> list[Finding]:
     if row.answer == "yes":
         return []
     return _at_worst(row.findings, row.answer == "no") or [old_lines.of_check(row)]
+
+
+def of_checks(rows: Iterable[GateCheck], levels: Levels) -> list[Finding]:
+    """Return the findings of these readiness checks at the site's levels."""
+    return levels.of(finding for row in rows for finding in of_check(row))
+
+
+def untold(findings: Iterable[Finding]) -> list[Finding]:
+    """Return the findings that count, but say only that a check can't tell."""
+    return [finding for finding in findings if finding.counts and finding.verdict != "rejected"]
 
 
 def of_expectation(row: ExpectLine) -> list[Finding]:

@@ -300,6 +300,8 @@ class Facts:
     first: Line | None = None
     last: Line | None = None
     gates: list[GateCheck] = field(default_factory=list)
+    other_checks: list[GateCheck] = field(default_factory=list)
+    """The gate's checks that refuse no fault."""
     tests: dict[str, TestFacts] = field(default_factory=dict)
     events: dict[str, TestFacts] = field(default_factory=dict)
     faults: list[FaultRecord] = field(default_factory=list)
@@ -404,6 +406,7 @@ def _take_of_run(facts: Facts, line: Line, data: LineData) -> None:
             facts.history = facts.history or data
         case kinds.GateLine():
             facts.gates += data.checks or [GateCheck("?", "an empty gate", "?")]
+            facts.other_checks += data.others
 
 
 def _take_of_fault(facts: Facts, by_name: dict[str, FaultRecord], line: Line, data: FaultLine) -> None:

@@ -22,6 +22,7 @@ from pytest_pveha.record.rules import UNNUMBERED
 from pytest_pveha.terms import verdicts
 from pytest_pveha.terms.finding import Finding, in_words, some
 from pytest_pveha.terms.left_out import COVERED, RULED_OUT
+from pytest_pveha.terms.levels import Levels
 from pytest_pveha.terms.verdicts import END, GATE
 
 NOT_PROVEN: Final = "not proven"
@@ -46,8 +47,11 @@ class Requirement:
     """The tests that need a result for each of them."""
     shown_by: str = ""
     """A measure. If any accepted test of the run claims it of a node, that is a result for this node, too."""
-    by_any: bool = False
-    """Whether any of its tests answers it, and so do the checks before the first fault and after the last."""
+    but: tuple[str, ...] = ()
+    """Tests in those files that are about something else."""
+    by_gate: bool = False
+    """Whether the checks before the first fault and after the last count. If the gate asked all of the checks, it
+    stands for the tests."""
     measured_by: tuple[str, ...] = ()
     """Measures of speed. A test that claims them proves nothing unless one of them has a value."""
     newer: bool = False
@@ -74,7 +78,8 @@ REQUIREMENTS: Final = (
             "readiness/test_interlock.py",
             "stretched/test_layout.py",
         ),
-        by_any=True,
+        but=("readiness/test_readiness.py::test_no_watchdog_fired_by_itself",),
+        by_gate=True,
     ),
     Requirement(
         "fence-paths",
@@ -289,12 +294,19 @@ def _answer(
     facts: Facts,
     left_out: Mapping[str, Finding],
 ) -> Answered:
+    def belongs(name: str) -> bool:
+        return not any(is_named(path, name) for path in requirement.but)
+
     judged = {test.id: test for path in requirement.tests for test in tests if is_named(path, test.id)}
-    if requirement.by_any:
+    judged = {name: test for name, test in judged.items() if belongs(name)}
+    left_out = {name: why for name, why in left_out.items() if belongs(name)}
+    untold: list[Finding] = []
+    if requirement.by_gate:
         judged |= {test.id: test for test in tests if test.id in (GATE, END)}
+        if facts.other_checks:
+            untold = recorded.untold(recorded.of_checks(facts.other_checks, Levels.from_json(facts.opened.levels)))
+            requirement = replace(requirement, tests=())
     rows = tuple((test.id, test.verdict) for test in judged.values())
-    if requirement.by_any and any(verdict != NOT_APPLICABLE for _, verdict in rows):
-        requirement = replace(requirement, tests=())
     limits = [finding for test in judged.values() for finding in test.findings if finding.code == RULED_OUT.name]
     applies = limits or any(test.verdict != NOT_APPLICABLE for test in judged.values())
     if judged and not applies and not _absent(requirement, rows):
@@ -302,6 +314,7 @@ def _answer(
     findings = [
         *((test.verdict, f"{_short(test.id)}: {test.reason}") for test in judged.values() if _counts(test.verdict)),
         *((NOT_PROVEN, f"{_short(test.id)} is waived") for test in judged.values() if test.verdict == "waived"),
+        *((NOT_PROVEN, finding.text) for finding in untold),
         *((NOT_PROVEN, _why_absent(path, left_out)) for path in _absent(requirement, rows)),
         *((NOT_PROVEN, f"{_short(name)}: {why}") for name, why in _missed(requirement, left_out, judged)),
         *((NOT_PROVEN, why) for why in _without_result(requirement, judged, tests, facts)),

@@ -192,6 +192,7 @@ def judge(lines: Sequence[Line]) -> Verdict:
         *((test.id, _cause(test)) for test in tests if test.verdict == "not proven"),
         *unwatched.items(),
         *(alerts.unproven if alerts else ()),
+        *((GATE, finding) for finding in recorded.untold(recorded.of_checks(facts.other_checks, levels))),
         *_not_there(facts),
         *left_out,
     ]
@@ -204,7 +205,7 @@ def judge(lines: Sequence[Line]) -> Verdict:
         verdict=_spelled(worst, partial=bool(opened.partial or left_out), opened=opened),
         scope=opened.scope,
         gate="not applicable" if gate is None else gate.verdict,
-        checks=tuple(facts.gates),
+        checks=(*facts.gates, *facts.other_checks),
         unproven=tuple(unproven),
         tests=tuple(tests),
         left=_left(facts.left),
@@ -288,14 +289,21 @@ def _overall(facts: Facts, tests: Sequence[TestVerdict]) -> list[Finding]:
 
 
 def _gate(facts: Facts, levels: Levels) -> TestVerdict | None:
-    """Judge the readiness checks before the first fault; None if the run needed none."""
+    """Judge the readiness checks before the first fault; None if the run needed none.
+
+    If a check that refuses no fault can't tell, that leaves only the owner's question about the configuration open.
+    """
     title, checks = "The site is healthy before anything is broken", facts.gates
     if not checks:
         return TestVerdict.of(GATE, title, [UNCHECKED()]) if facts.faults else None
     asked = [check for check in checks if check.answer != NOT_THERE] or checks
     rest = f"; {len(checks) - len(asked)} are about parts that it does not have" if len(asked) < len(checks) else ""
-    findings = levels.of(finding for check in asked for finding in recorded.of_check(check))
-    gate = TestVerdict.of(GATE, title, findings, f"all {len(asked)} readiness checks found the site ready{rest}")
+    others = recorded.of_checks(facts.other_checks, levels)
+    untold = recorded.untold(others)
+    findings = [*recorded.of_checks(asked, levels), *(finding for finding in others if finding not in untold)]
+    count = len(asked) + len(facts.other_checks)
+    fine = f"none of {count} checks failed" if untold else f"all {count} readiness checks found the site ready"
+    gate = TestVerdict.of(GATE, title, findings, f"{fine}{rest}")
     if gate.verdict == "accepted":
         return gate
     start = "the site is not ready" if gate.verdict == "rejected" else "nobody can tell whether the site is ready"
@@ -315,7 +323,7 @@ def _tests(facts: Facts, gate: TestVerdict | None, levels: Levels) -> list[TestV
         *_end(facts, levels),
     ]
     known = set(facts.tests)
-    not_run = NOT_RUN(why=_why_not_run(facts, gate))
+    not_run = NOT_RUN(why=_why_not_run(facts, gate, levels))
     selected = [(row.id, row.title) for row in opened.selected]
     for name, title in [*selected, *((name, "") for name in (facts.close.not_run if facts.close else ()))]:
         if name and name not in known:
@@ -339,8 +347,9 @@ def _end(facts: Facts, levels: Levels) -> list[TestVerdict]:
     return [TestVerdict.of(END, _AS_READY, findings, f"with a warning: {in_words(findings)}")]
 
 
-def _why_not_run(facts: Facts, gate: TestVerdict | None) -> str:
-    if gate is not None and gate.verdict in ("rejected", "inconclusive") and not facts.faults:
+def _why_not_run(facts: Facts, gate: TestVerdict | None, levels: Levels) -> str:
+    refuses = any(finding.counts for finding in recorded.of_checks(facts.gates, levels))
+    if gate is not None and gate.verdict in ("rejected", "inconclusive") and refuses and not facts.faults:
         return f"the gate refused it, because {gate.reason}"
     if facts.close is None:
         return "the run was cut off before it"

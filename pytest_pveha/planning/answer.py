@@ -26,6 +26,8 @@ class PreflightAnswer:
     """Whether it is a warning, which neither blocks nor fails anything."""
     passes: bool = False
     """Whether its cause ends by itself."""
+    rejects: bool = False
+    """Whether it rejects every destructive run, although it refuses no test."""
 
     @classmethod
     def of(cls, what: str, finding: Finding, *, blocks: bool = True, only: tuple[str, ...] = ()) -> PreflightAnswer:

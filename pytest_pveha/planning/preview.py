@@ -29,6 +29,7 @@ from pytest_pveha.planning.documents import ask_papers
 from pytest_pveha.planning.onboot import changed_by_a_boot
 from pytest_pveha.planning.other_runs import ask_others
 from pytest_pveha.planning.preflights import Preflights
+from pytest_pveha.planning.readiness import ask_configuration
 from pytest_pveha.planning.rights import ask_rights
 from pytest_pveha.planning.skips import skip_of
 from pytest_pveha.readiness.checks import blocking_checks
@@ -378,7 +379,7 @@ class Preview:
             whole = estimate(tests, known, scene).seconds  # what is refused now may be fixed by then
             lines += ["", *consent_block(self._inventory, document, scene, whole, now)]
         hindered = any(one.refused or one.doubts or one.predicted for one in decisions.values()) or any(
-            one.blocks for one in seen.troubles
+            one.blocks or one.rejects for one in seen.troubles
         )
         return lines, not (missing or any(refused.values()) or hindered)
 
@@ -426,6 +427,7 @@ class Preview:
                 answers = [ask_others(inventory, site), *ask_rights(inventory, observer)]
                 troubles = [answer for answer in answers if answer.verdict in ("no", "cant_tell")]
                 gate = Gate.of(blocking_checks(observer), inventory)
+                troubles += [answer for answer in ask_configuration(inventory, observer) if answer.rejects]
                 known = _learn(inventory, asked.history, observer, with_ceph(scene, observer, tests), gate)
                 decisions = _decide(known, document, tests)
             return _Outlook(known.scene, document, decisions, troubles + missing, gate.warnings, notices)

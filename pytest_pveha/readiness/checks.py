@@ -1,4 +1,4 @@
-"""All readiness checks. Each file of this folder registers its own; the gate runs those that block."""
+"""All readiness checks. Each file of this folder registers its own; those that block can refuse faults."""
 
 from __future__ import annotations
 

@@ -247,6 +247,9 @@ class GateLine(LineData):
     KIND = "gate"
 
     checks: Sequence[GateCheck] = ()
+    """Those that can refuse a fault."""
+    others: Omitted[Sequence[GateCheck]] = ()
+    """The other checks of the site's configuration. A run asks them once; before rules 6 it didn't."""
 
 
 @model

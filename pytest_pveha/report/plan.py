@@ -32,6 +32,10 @@ class Trouble(Protocol):
     def warns(self) -> bool:
         """Whether it leaves every result as it is."""
 
+    @property
+    def rejects(self) -> bool:
+        """Whether it rejects the run, although it refuses no test."""
+
 
 class Decided(Protocol):
     """What is known about a test before it begins."""
@@ -114,10 +118,9 @@ def plan_lines(
     lines += _known(decisions, details=details)
     for reason in sorted(trouble, key=lambda reason: not reason.blocks):
         word = _REFUSED if reason.blocks else "warning" if reason.warns else "would not be proven"
-        lines.append(f"{word}: {reason}")
+        lines.append(f"{'will reject the run' if reason.rejects else word}: {reason}")
     if refusals is not None:
-        blocked = any(reason.blocks for reason in trouble)
-        lines.append(_conclusion(document, refusals, decisions, approval, len(running), blocked=blocked))
+        lines.append(_conclusion(document, refusals, decisions, approval, len(running), trouble))
     return lines
 
 
@@ -339,7 +342,12 @@ def _total(destructive: Sequence[Row], seconds: float, scope: str) -> str:
 
 
 def _conclusion(
-    document: Row, refusals: Refusals, decisions: Decisions, approval: str | None, running: int, *, blocked: bool
+    document: Row,
+    refusals: Refusals,
+    decisions: Decisions,
+    approval: str | None,
+    running: int,
+    trouble: Sequence[Trouble],
 ) -> str:
     count = sum(test["destructive"] for test in document["tests"])
     if not count:
@@ -349,7 +357,7 @@ def _conclusion(
         return f"REFUSED now: {len(unconsented | barred)} of {count}; nothing was touched"
     if approval:
         return "REFUSED now: the consent grants it, and the second signature is missing; nothing was touched"
-    if blocked or (barred and len(barred) == len(decisions)):
+    if any(reason.blocks for reason in trouble) or (barred and len(barred) == len(decisions)):
         return "REFUSED now: the consent grants it, and the site is not ready for it; nothing was touched"
     counts = {
         "would be refused": len(barred),
@@ -358,6 +366,8 @@ def _conclusion(
     }
     if known := ", ".join(f"{number} {words}" for words, number in counts.items() if number):
         return f"NOT ALL CLEAR: of {_count(count)}, {known}; the others are granted; nothing was touched"
+    if any(reason.rejects for reason in trouble):
+        return "NOT ALL CLEAR: the tests are granted, but a readiness check will reject the run; nothing was touched"
     why = ", because the site is simulated" if document["simulated"] else ""
     skipping = len(_outcomes(decisions).get(_UNPROVEN, ()))
     more = skipping + len(document.get("unprovable") or ())

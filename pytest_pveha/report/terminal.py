@@ -97,8 +97,11 @@ def _details(verdict: dict[str, Any]) -> Iterator[str]:
     gate = verdict["gate"]
     if gate["verdict"] != "accepted":
         yield _row(gate["verdict"], "readiness checks before the first fault")
+        found = [one for test in verdict["tests"] if test["id"] == GATE for one in test.get("findings", ())]
+        counting = {one["code"] for one in found if one["level"] != "warning"}
         for check in gate["checks"]:
-            if check.get("answer") != "yes":
+            codes = {one["code"] for one in check.get("findings", ())}
+            if check.get("answer") != "yes" and (not codes or codes & counting):
                 yield _row(
                     "", f"{check.get('title') or check.get('id')}: {check.get('saw', '')}. {check.get('advice', '')}"
                 )

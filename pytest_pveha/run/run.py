@@ -53,6 +53,7 @@ from pytest_pveha.passes import Pass, once_per_pass
 from pytest_pveha.readiness.again import NOT_AS_READY
 from pytest_pveha.readiness.check import CheckResult
 from pytest_pveha.readiness.checks import run_checks
+from pytest_pveha.readiness.silent import each_node_asked
 from pytest_pveha.record.healer import take as take_lease
 from pytest_pveha.record.journal import of_kind
 from pytest_pveha.record.kinds import (
@@ -82,6 +83,7 @@ from pytest_pveha.run.guard import Guard
 from pytest_pveha.run.heal_register import HealRegister
 from pytest_pveha.run.permission import Permission
 from pytest_pveha.run.proven_restores import proven_restores
+from pytest_pveha.run.ready_checks import other_checks
 from pytest_pveha.run.run_journal import RunJournal
 from pytest_pveha.run.run_plan import Plan
 from pytest_pveha.run.stop_requests import StopRequests
@@ -291,15 +293,18 @@ class Run:
     # --- tests -------------------------------------------------------------------------------------------------
 
     def gate(self) -> list[CheckResult]:
-        """Run the readiness checks, once a run, before the first destructive test."""
+        """Run the readiness checks, once a run, before the first destructive test; return those that block."""
         if self._gate is None:
             journal = self.journal
             test, journal.test = journal.test, None
             try:
                 with contextlib.suppress(NotMet, CantTell):  # the checks say why
                     wait_until(nobody_moves(), ARRIVES, self.observer)
-                self._gate = run_checks(self.observer)
-                GateLine([result.row for result in self._gate]).write_to(journal.write)
+                self._gate, others = run_checks(self.observer), []
+                if self._as_before is None:  # only of the site as it was found
+                    with each_node_asked(self.observer):
+                        others = other_checks(self.declared, self.observer)
+                GateLine([one.row for one in self._gate], [one.row for one in others]).write_to(journal.write)
             finally:
                 journal.test = test
         return self._gate

@@ -10,7 +10,7 @@ import pytest
 from pytest_pveha.faults.means import impossible
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.power import controls
-from pytest_pveha.inventory.rooms import third_room
+from pytest_pveha.inventory.rooms import by_room, has_tiebreaker_node, room_count, third_room
 from pytest_pveha.selection.targets import (
     ROLE,
     corosync_links,
@@ -66,7 +66,7 @@ def without_means(kinds: Iterable[str], params: Mapping[str, Any], inventory: In
     elif "feed" in params:
         victims = {name for name, node in nodes.items() if node.feed == (params["feed"],)}
     elif "room" in params:
-        third = third_room({room: names for room, names in _by_room(inventory).items() if room is not None})
+        third = third_room({room: names for room, names in by_room(inventory).items() if room is not None})
         victims = {name for name, node in nodes.items() if node.room != third}
     return next((why for kind in kinds if (why := impossible(kind, inventory.model, victims))), None)
 
@@ -174,9 +174,9 @@ def _missing(item: pytest.Item, needs: dict[str, Any], inventory: InventoryFile)
     if (rooms := needs.get("rooms")) is not None and (count := room_count(inventory)) != rooms:
         have = f"the inventory has them in {count}" if count else "in the inventory each has its own, or none"
         return f"it needs nodes in {rooms} rooms, {have}"
-    if needs.get("tiebreaker_node") and not _tiebreaker_node(inventory):
+    if needs.get("tiebreaker_node") and not has_tiebreaker_node(inventory):
         return "no node of the inventory stands alone in a third room as the tiebreaker"
-    if needs.get("tiebreaker") and inventory.model.quorum_device is None and not _tiebreaker_node(inventory):
+    if needs.get("tiebreaker") and inventory.model.quorum_device is None and not has_tiebreaker_node(inventory):
         return "the inventory has no quorum_device block, nor a node in a third room"
     if needs.keys() & {"mains", "bmcs", "any_bmc"} and (switchless := _no_switch(needs, inventory)):
         return switchless
@@ -253,27 +253,3 @@ def _short(inventory: InventoryFile, losses: int) -> str:
         return ""
     lost = "one node" if losses == 1 else f"{losses} nodes"
     return f"of {votes} votes the loss of {lost} leaves {left}, and quorum takes {quorum}"
-
-
-def room_count(inventory: InventoryFile) -> int:
-    """Return the number of rooms with nodes, without the room of a tiebreaker node.
-
-    Returns 0 if each node has a room of its own, or if a node names no room.
-    """
-    rooms = _by_room(inventory)
-    if None in rooms or all(len(nodes) == 1 for nodes in rooms.values()):
-        return 0
-    return len(rooms) - bool(_tiebreaker_node(inventory))
-
-
-def _by_room(inventory: InventoryFile) -> dict[str | None, list[str]]:
-    rooms: dict[str | None, list[str]] = {}
-    for name, node in inventory.model.nodes.items():
-        rooms.setdefault(node.room, []).append(name)
-    return rooms
-
-
-def _tiebreaker_node(inventory: InventoryFile) -> bool:
-    """Return whether a node that stands alone in a third room is the tiebreaker."""
-    named = {room: nodes for room, nodes in _by_room(inventory).items() if room is not None}
-    return inventory.model.quorum_device is None and bool(third_room(named))
