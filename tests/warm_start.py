@@ -32,6 +32,8 @@ from typing import Any
 
 from _pytest.config import default_plugins
 
+from pytest_pveha import linux
+
 SUPERVISOR = "pytest_pveha.healing.supervisor"
 WARM = (
     "pytest_pveha.hooks.activation",
@@ -94,7 +96,7 @@ def run(module: str, words: Sequence[str], *, env: Mapping[str, str], cwd: Path,
     line, environment = [sys.executable, "-m", module, *words], {**env, _SHOWS_STACKS: str(0.9 * limit)}
     with tempfile.TemporaryFile("w+") as out, tempfile.TemporaryFile("w+") as err:
         process = subprocess.Popen(line, stdin=subprocess.DEVNULL, stdout=out, stderr=err, env=environment, cwd=cwd)
-        ends = os.pidfd_open(process.pid)
+        ends = linux.pidfd_open(process.pid)
         hangs = not select.select([ends], [], [], limit)[0]
         os.close(ends)
         if hangs:
@@ -183,7 +185,7 @@ def _serve(connection: socket.socket) -> dict[str, Any]:
         os.waitpid(between, 0)
         for stream in streams:
             os.close(stream)
-    ends = os.pidfd_open(os.getpid())
+    ends = linux.pidfd_open(os.getpid())
     if os.fork() != 0:
         os._exit(0)
     select.select([ends], [], [])

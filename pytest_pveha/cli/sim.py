@@ -14,6 +14,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from pytest_pveha import linux
 from pytest_pveha.cli.output import complain, say
 from pytest_pveha.errors import SiteError, UsageError
 
@@ -162,7 +163,7 @@ def _waking() -> Iterator[int]:
 def _wait(pid: int, wake: int) -> bool:
     """Wait until a signal asks us to end, or the site ends; return whether the site ended first."""
     try:
-        process = os.pidfd_open(pid)
+        process = linux.pidfd_open(pid)
     except ProcessLookupError:
         return True
     try:
@@ -175,7 +176,7 @@ def _wait(pid: int, wake: int) -> bool:
 def _stop(site: Embedded) -> None:
     """End the site's process."""
     with contextlib.suppress(ProcessLookupError):
-        process = os.pidfd_open(site.pid)
+        process = linux.pidfd_open(site.pid)
         try:
             site.stop()
             if not select.select([process], [], [], STOP_TIMEOUT)[0]:

@@ -25,6 +25,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import dsa
 
+from pytest_pveha import linux
 from pytest_pveha.errors import BadSignature, EvidenceError
 
 NAMESPACE = "pveha-evidence"
@@ -212,7 +213,7 @@ def _keygen(*words: str | bytes, text: bytes = b"", agent: str | None = None) ->
         command, passed = ["ssh-keygen"], []
         for word in words:
             if isinstance(word, bytes):
-                file = files.enter_context(os.fdopen(os.memfd_create("pveha"), "wb", buffering=0))
+                file = files.enter_context(os.fdopen(linux.memfd_create(), "wb", buffering=0))
                 os.fchmod(file.fileno(), 0o600)  # ssh-keygen refuses a private key that others may read
                 file.write(word)
                 passed.append(file.fileno())

@@ -1,7 +1,8 @@
 """The supervisor: a process in a session of its own that outlives a run and heals what a dead run left broken.
 
-The run talks to it by its standard input. ``done`` means that the run ended and nothing needs healing. End of file
-without ``done`` means that the run was killed (kill -9, the out-of-memory killer), so the supervisor heals.
+Its standard input is a socket to the run. It says ``ready`` there when it could heal. The run's ``done`` means that
+nothing needs healing. End of file without ``done`` means that the run was killed (kill -9, the out-of-memory killer),
+so the supervisor heals.
 
 It survives SIGTERM: Jenkins sends that to all descendants of an aborted step, whatever their environment and session
 (jenkinsci/jenkins 0108b593, hudson/util/ProcessTree.java, UnixProcess.killRecursively).
@@ -14,12 +15,15 @@ import os
 import re
 import select
 import signal
+import socket
 import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from pytest_pveha.errors import PvehaError
+from pytest_pveha import linux
+from pytest_pveha.errors import PreflightRefused, PvehaError
+from pytest_pveha.record.healer import LOG
 from pytest_pveha.record.open_runs import state_home
 from pytest_pveha.record.private import private_file
 
@@ -32,7 +36,10 @@ Other variables with such a prefix may be secrets of the inventory (``env:JENKIN
 
 
 LINGERS = 10.0
-"""Real seconds to wait for the end of a run that has closed its pipe. Until it ends, it still holds the site."""
+"""Real seconds to wait for the end of a run that has closed its socket. Until it ends, it still holds the site."""
+
+READY_WITHIN = 60.0
+"""Real seconds in which the supervisor must have loaded what it needs; it takes about one."""
 
 
 class Supervisor:
@@ -43,22 +50,50 @@ class Supervisor:
         environment["PYTHONPATH"] = os.pathsep.join(path for path in sys.path if path)
         # the supervisor runs in /, where a relative path would lead elsewhere
         environment["PVEHA_STATE"] = str(state_home(os.environ))
-        with private_file(run_dir / "raw" / "supervisor.log") as log, _sigterm_blocked():
-            self._process = subprocess.Popen(
-                [sys.executable, "-m", _MODULE, str(run_dir), str(inventory), str(os.getpid())],
-                stdin=subprocess.PIPE,
-                stdout=log,
-                stderr=log,
-                start_new_session=True,
-                cwd="/",
-                env=environment,
-            )
+        self._log, self._ready = run_dir / LOG, False
+        with private_file(self._log) as log, _sigterm_blocked():
+            self._channel, theirs = socket.socketpair()
+            try:
+                self._process = subprocess.Popen(
+                    [sys.executable, "-m", _MODULE, str(run_dir), str(inventory), str(os.getpid())],
+                    stdin=theirs.fileno(),
+                    stdout=log,
+                    stderr=log,
+                    start_new_session=True,
+                    cwd="/",
+                    env=environment,
+                )
+            except OSError:
+                self._channel.close()
+                raise
+            finally:
+                theirs.close()
+
+    def confirm(self) -> None:
+        """Wait until the supervisor has said that it is ready. Raises PreflightRefused if it doesn't, or has ended."""
+        if not self._ready:
+            self._channel.settimeout(READY_WITHIN)
+            try:
+                self._ready = bool(self._channel.recv(64))
+            except TimeoutError:
+                raise self._refusal(f"is not ready after {READY_WITHIN:g} s") from None
+        code = self._process.poll() if self._ready else self._process.wait()
+        if code is not None:
+            raise self._refusal(f"was ended by signal {-code}" if code < 0 else f"has ended with exit code {code}")
+
+    def _refusal(self, what: str) -> PreflightRefused:
+        said = self._log.read_text(encoding="utf-8", errors="replace").splitlines()
+        return PreflightRefused(
+            f"the supervisor {what}{f' ({said[-1]})' if said else ''}. Nothing would heal the site if this run were "
+            f"killed, so no fault is injected; read {self._log}, and run again"
+        )
 
     def dismiss(self) -> None:
         """End the supervisor: the run left nothing to heal."""
-        assert self._process.stdin is not None
-        with contextlib.suppress(BrokenPipeError), self._process.stdin as pipe:
-            pipe.write(b"done\n")
+        if not self._ready:  # it may hang, and no fault has relied on it
+            self._process.kill()
+        with contextlib.suppress(ConnectionError), self._channel as channel:
+            channel.sendall(b"done\n")
         self._process.wait()
 
 
@@ -78,12 +113,14 @@ def main() -> int:
     run_dir, inventory, run = Path(sys.argv[1]), Path(sys.argv[2]), _process(int(sys.argv[3]))
     _spared()
     raw = _text(inventory)
-    if sys.stdin.readline().strip() == "done":
-        return 0
-    if run is not None:  # a killed process closes its files one by one, and its lock on the site may be the last
-        select.select([run], [], [], LINGERS)
     from pytest_pveha.healing.heal_all import heal_site
 
+    with contextlib.suppress(ConnectionError):  # the run was killed before it heard us
+        os.write(0, b"ready\n")
+        if sys.stdin.readline().strip() == "done":
+            return 0
+    if run is not None:  # a killed process closes its files one by one, and its lock on the site may be the last
+        select.select([run], [], [], LINGERS)
     try:
         heal_site(inventory, by="supervisor", tell=_say, only=run_dir, raw=raw)
     except PvehaError as error:
@@ -103,7 +140,7 @@ def _text(inventory: Path) -> bytes | None:
 def _process(run: int) -> int | None:
     """Return a descriptor that becomes readable when the run ends (pidfd_open(2)); None if it has ended."""
     try:
-        descriptor = os.pidfd_open(run)
+        descriptor = linux.pidfd_open(run)
     except ProcessLookupError:
         return None
     if os.getppid() == run:  # otherwise another process has that number by now

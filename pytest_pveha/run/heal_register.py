@@ -43,20 +43,22 @@ class HealRegister:
         self._found = found
 
     def opened(self) -> None:
-        """Put the run on the register and the nodes, and start the supervisor, before anything is broken.
+        """Before each fault: make sure that the supervisor lives, and put the run on the register and the nodes.
 
         Raises:
             Unrecorded: the journal has ended, or the supervisor cannot be started.
+            PreflightRefused: the supervisor isn't ready, or has ended.
         """
         journal = self._journal
         if journal.unrecorded:
             raise Unrecorded(journal.unrecorded)
-        self._runs.add(journal.folder)
         if self._supervisor is None:
             try:
                 self._supervisor = supervisor.Supervisor(journal.folder, self._inventory.path)
             except OSError as error:
                 raise Unrecorded(f"{journal.folder}: the supervisor cannot be started: {error.strerror}") from error
+        self._supervisor.confirm()
+        self._runs.add(journal.folder)
         if not self._kept:
             assert self._found is not None
             self._kept = True

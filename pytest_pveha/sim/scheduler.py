@@ -48,6 +48,7 @@ from heapq import heapify, heappop, heappush
 from pathlib import Path
 from typing import Any, cast
 
+from pytest_pveha import linux
 from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.sim.gate import Gone
 from pytest_pveha.sim.timeline import Timeline
@@ -565,7 +566,7 @@ class Scheduler:
         if pid in self._pidfds:
             return
         with contextlib.suppress(ProcessLookupError):
-            descriptor = os.pidfd_open(pid)
+            descriptor = linux.pidfd_open(pid)
             self._pidfds[pid] = descriptor
             self._selector.register(descriptor, selectors.EVENT_READ, lambda _: self._bury(pid))
 

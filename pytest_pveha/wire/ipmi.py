@@ -25,6 +25,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
+from pytest_pveha import linux
 from pytest_pveha.clock import SECOND, Clock, Deadline, Instant
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, TimedOut, Unreachable
 from pytest_pveha.wire import ipmi_commands
@@ -123,7 +124,7 @@ class _Child:
         if self._ended >= 0:
             _await_end(self._ended, FAREWELL_SECONDS)
             with contextlib.suppress(ProcessLookupError):
-                signal.pidfd_send_signal(self._ended, signal.SIGKILL)
+                linux.pidfd_send_signal(self._ended, signal.SIGKILL)
             _await_end(self._ended)
             os.close(self._ended)
             self._ended = -1
@@ -613,7 +614,7 @@ class IpmiBmc:
 @contextmanager
 def _in_memory(secret: str) -> Iterator[int]:
     """Yield the descriptor of a file in memory without a name: neither arguments nor environment show the secret."""
-    descriptor = os.memfd_create("pveha")
+    descriptor = linux.memfd_create()
     try:
         os.write(descriptor, secret.encode() + b"\n")
         yield descriptor

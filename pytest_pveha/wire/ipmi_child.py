@@ -28,6 +28,8 @@ import sys
 import threading
 from typing import Any, NoReturn
 
+from pytest_pveha import linux
+
 LOOP_TURN = 1.0
 """Seconds of one turn of pyghmi's event loop. The parent's deadline ends a call, not this."""
 
@@ -293,7 +295,7 @@ def _fork_helpers(orders: socket.socket, parent: int) -> None:
             if child == 0:
                 orders.close()
                 _help(channels[0], parent)
-            ended = os.pidfd_open(child)
+            ended = linux.pidfd_open(child)
         except OSError as error:
             orders.send(b"%d" % (error.errno or 0))
         else:
@@ -308,7 +310,7 @@ def main(argv: list[str]) -> None:
     for number in (signal.SIGINT, signal.SIGHUP):  # meant for the parent, which needs us to heal
         signal.signal(number, signal.SIG_IGN)
     try:
-        parent = os.pidfd_open(int(argv[1]))
+        parent = linux.pidfd_open(int(argv[1]))
     except ProcessLookupError:
         return
     if os.getppid() != int(argv[1]):

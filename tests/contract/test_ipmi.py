@@ -21,6 +21,7 @@ from pathlib import Path
 
 import pytest
 
+from pytest_pveha import linux
 from pytest_pveha.clock import SECOND, Instant, LiveClock
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, Unreachable
 from pytest_pveha.sim.servers.ports import Silence
@@ -255,10 +256,11 @@ def test_a_request_that_hangs_has_an_answer() -> None:
     """Should pyghmi wait for something that never comes, the helper says so itself: no deadline may end it there."""
     hanging = """
 import os, threading
+from pytest_pveha import linux
 from pytest_pveha.wire import ipmi_child
 ipmi_child.HANGS = 1
 ipmi_child.Link.open = lambda link, request: threading.Event().wait()
-ipmi_child._help(0, os.pidfd_open(os.getppid()))
+ipmi_child._help(0, linux.pidfd_open(os.getppid()))
 """
     ours, theirs = socket.socketpair()
     with theirs:
@@ -273,7 +275,8 @@ ipmi_child._help(0, os.pidfd_open(os.getppid()))
 
 def test_a_helper_ends_with_who_did_not_hear_its_answer() -> None:
     """A run that was killed had asked something; the end of its channel is then an error, and no end of file."""
-    serving = "import os; from pytest_pveha.wire import ipmi_child; ipmi_child._help(0, os.pidfd_open(os.getppid()))"
+    serving = "import os; "
+    serving += "from pytest_pveha.wire.ipmi_child import _help, linux; _help(0, linux.pidfd_open(os.getppid()))"
     ours, theirs = socket.socketpair()
     with theirs:
         helper = subprocess.Popen([sys.executable, "-c", serving], stdin=theirs)
@@ -492,7 +495,7 @@ sys.stdin.read()
         assert parent.stdout is not None
         parent.stdin.write(PASSWORD + "\n")
         parent.stdin.flush()
-        helpers = [os.pidfd_open(int(pid)) for pid in parent.stdout.readline().split()]
+        helpers = [linux.pidfd_open(int(pid)) for pid in parent.stdout.readline().split()]
         if silent:
             wait_for(lambda: bench.machine.dropped > 0)
         else:

@@ -26,6 +26,7 @@ from stretched_site import PLAYED as STRETCHED
 from warm_start import run_pytest
 from whole_run import ROOT, Place
 
+from pytest_pveha import linux
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import EvidenceError
 from pytest_pveha.faults import shaping
@@ -214,7 +215,7 @@ def wait_for_supervisor(run: Path) -> None:
     if process is None:
         return
     try:
-        ended = os.pidfd_open(process)
+        ended = linux.pidfd_open(process)
     except ProcessLookupError:
         return
     try:

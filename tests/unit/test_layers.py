@@ -11,7 +11,7 @@ import pytest
 
 PACKAGE = Path(__file__).parents[2] / "pytest_pveha"
 
-EVERYBODY = {"errors", "clock", "passes", "extensions", "whole_files", "site_commands", "terms"}
+EVERYBODY = {"errors", "clock", "passes", "extensions", "whole_files", "site_commands", "linux", "terms"}
 """What every part may import; ``clock`` itself needs errors and passes alone."""
 
 FIELD = {"inventory", "handles", "observe", "record"}
@@ -28,6 +28,7 @@ ALLOWED: dict[str, set[str]] = {
     "extensions": set(),
     "whole_files": set(),
     "site_commands": set(),
+    "linux": set(),
     "terms": set(),
     "inventory": set(),
     "wire": {"inventory"},

@@ -12,6 +12,8 @@ from typing import Any
 
 import pytest
 
+from pytest_pveha import linux
+from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.healing.supervisor import Supervisor
 from pytest_pveha.record.open_runs import state_home
 
@@ -19,12 +21,12 @@ DYING = """
 import sys
 from pathlib import Path
 from pytest_pveha.healing.supervisor import Supervisor
-process = Supervisor(Path(sys.argv[1]), Path(sys.argv[1]) / "nowhere.yml")._process
-process.stdin.close()
-print(process.pid, flush=True)
+supervisor = Supervisor(Path(sys.argv[1]), Path(sys.argv[1]) / "nowhere.yml")
+supervisor._channel.close()
+print(supervisor._process.pid, flush=True)
 sys.stdin.readline()
 """
-"""A run that has closed its end of the pipe, and lives on until it is told."""
+"""A run that has closed its end of the socket, and lives on until it is told."""
 SOON, LONG = 3.0, 60.0
 """Real seconds: a supervisor that waited for nothing would have ended in the first; no result depends on the second."""
 
@@ -36,7 +38,7 @@ def test_a_run_that_still_lives_is_not_healed_behind_its_back(tmp_path: Path) ->
     with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as run:
         assert run.stdin is not None
         assert run.stdout is not None
-        supervisor = os.pidfd_open(int(run.stdout.readline()))
+        supervisor = linux.pidfd_open(int(run.stdout.readline()))
         try:
             assert select.select([supervisor], [], [], SOON)[0] == []
             run.stdin.close()
@@ -64,7 +66,7 @@ def test_what_ends_the_run_leaves_the_supervisor_alone(tmp_path: Path) -> None:
         assert run.stdin is not None
         assert run.stdout is not None
         process = int(run.stdout.readline())
-        supervisor = os.pidfd_open(process)
+        supervisor = linux.pidfd_open(process)
         try:
             there = Path(f"/proc/{process}")
             while not (there / "environ").read_bytes():  # it is empty until exec is through
@@ -88,7 +90,7 @@ def begun(folder: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
     (folder / "raw").mkdir()
     started: list[dict[str, Any]] = []
     monkeypatch.setattr(subprocess, "Popen", lambda words, **how: started.append(how))
-    Supervisor(folder, folder / "nowhere.yml")
+    Supervisor(folder, folder / "nowhere.yml")._channel.close()
     return started[0]
 
 
@@ -120,13 +122,51 @@ def test_the_supervisor_survives_an_aborted_build(tmp_path: Path) -> None:
     words = [sys.executable, "-c", DYING, str(tmp_path)]
     with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as run:
         assert run.stdout is not None
-        supervisor = os.pidfd_open(int(run.stdout.readline()))
+        supervisor = linux.pidfd_open(int(run.stdout.readline()))
         try:
             for _ in range(5):
-                signal.pidfd_send_signal(supervisor, signal.SIGTERM)
+                linux.pidfd_send_signal(supervisor, signal.SIGTERM)
                 assert select.select([supervisor], [], [], 0.2)[0] == []
             run.kill()
             assert select.select([supervisor], [], [], LONG)[0] == [supervisor]
         finally:
             os.close(supervisor)
     assert "nowhere.yml" in (tmp_path / "raw" / "supervisor.log").read_text()
+
+
+def started_with(folder: Path, monkeypatch: pytest.MonkeyPatch, program: str) -> Supervisor:
+    """A supervisor whose Python is this shell program."""
+    (folder / "raw").mkdir()
+    (folder / "python").write_text(f"#!/bin/sh\n{program}\n")
+    (folder / "python").chmod(0o700)
+    monkeypatch.setattr(sys, "executable", str(folder / "python"))
+    monkeypatch.setenv("WARM_START", "no")
+    return Supervisor(folder, folder / "nowhere.yml")
+
+
+def test_a_supervisor_that_dies_at_its_start_refuses_faults(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    supervisor = started_with(tmp_path, monkeypatch, "echo AttributeError >&2; exit 3")
+    for _ in range(2):
+        with pytest.raises(PreflightRefused, match=r"exit code 3 \(AttributeError\)"):
+            supervisor.confirm()
+    supervisor.dismiss()
+
+
+def test_a_supervisor_that_hangs_refuses_faults(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pytest_pveha.healing.supervisor.READY_WITHIN", 0.05)
+    supervisor = started_with(tmp_path, monkeypatch, "exec sleep 600")
+    with pytest.raises(PreflightRefused, match="not ready"):
+        supervisor.confirm()
+    supervisor.dismiss()
+
+
+def test_a_supervisor_that_was_killed_refuses_the_next_fault(tmp_path: Path) -> None:
+    (tmp_path / "raw").mkdir()
+    supervisor = Supervisor(tmp_path, tmp_path / "nowhere.yml")
+    supervisor.confirm()
+    supervisor.confirm()
+    supervisor._process.kill()
+    os.waitid(os.P_PID, supervisor._process.pid, os.WEXITED | os.WNOWAIT)
+    with pytest.raises(PreflightRefused, match="signal 9"):
+        supervisor.confirm()
+    supervisor.dismiss()
