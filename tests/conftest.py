@@ -38,3 +38,6 @@ settings.load_profile("the same every time")
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     # a script's background job ignores SIGINT, but our tests send it
     signal.signal(signal.SIGINT, signal.default_int_handler)
+if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
+    # nohup: we go on ignoring it, but the processes that our tests send it to must not inherit that
+    signal.signal(signal.SIGHUP, lambda number, frame: None)

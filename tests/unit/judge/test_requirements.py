@@ -16,7 +16,7 @@ from pytest_pveha.judge.records import Facts, FaultRecord, TestFacts
 from pytest_pveha.judge.requirements import REQUIREMENTS, Answered, Requirement, answers, is_named
 from pytest_pveha.judge.rules import SINCE
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.record.kinds import ClaimLine, HistoryLine, PathLine, RunOpen
+from pytest_pveha.record.kinds import ClaimLine, GateCheck, HistoryLine, PathLine, RunOpen
 from pytest_pveha.record.rules import RULES
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Code, Finding
@@ -266,10 +266,36 @@ def test_a_warning_is_no_yes() -> None:
     assert asked(WHOLE, Had(ONE, "accepted", findings=(warning,))).verdict == "warning"
 
 
-@pytest.mark.parametrize("verdict", ["accepted", "rejected"])
-def test_the_gate_answers_whether_the_site_is_ready(verdict: str) -> None:
-    (ready,) = (one for one in REQUIREMENTS if one.id == "ready")
-    assert (asked(ready).verdict, asked(ready, Had("gate", verdict)).verdict) == ("not proven", verdict)
+(READY,) = (one for one in REQUIREMENTS if one.id == "ready")
+
+
+@pytest.mark.parametrize(
+    ("gate", "others", "answer"),
+    [
+        ("accepted", ["yes"], "accepted"),
+        ("accepted", ["yes", "cant_tell"], "not proven"),
+        ("accepted", [], "not proven"),
+        ("rejected", [], "rejected"),
+    ],
+)
+def test_the_gate_answers_whether_the_site_is_ready_if_it_asked_all(gate: str, others: list[str], answer: str) -> None:
+    """The gates of earlier versions asked only the checks that block."""
+    facts = Facts(other_checks=[GateCheck("capacity", "All fit", each) for each in others])
+    assert asked(READY, Had("gate", gate), facts=facts).verdict == answer
+
+
+def test_some_readiness_tests_do_not_answer_whether_the_site_is_ready() -> None:
+    tests = [Had(f"suites/{path}::test_a[one]", "accepted") for path in READY.tests]
+    assert asked(READY, *tests).verdict == "accepted"
+    assert asked(READY, *tests[1:]).verdict == "not proven"
+    left_out = [{"id": f"suites/{READY.tests[0]}::test_a[capacity]", "reason": "-k"}]
+    assert asked(READY, *tests, facts=Facts(open=RunOpen.from_json({"not_selected": left_out}))).verdict == "not proven"
+
+
+def test_a_watchdog_that_fired_is_no_configuration() -> None:
+    facts = Facts(other_checks=[GateCheck("capacity", "All fit", "yes")])
+    fired = Had(f"suites/{READY.but[0]}", "rejected")
+    assert asked(READY, Had("gate", "accepted"), fired, facts=facts).verdict == "accepted"
 
 
 @pytest.mark.parametrize(("means", "answer"), [("pdu", "accepted"), ("bmc", "not proven"), ("isolation", "not proven")])
