@@ -23,7 +23,7 @@ def require() -> Any:
         return import_module("weasyprint")
     except ImportError:
         raise UsageError("--pdf needs WeasyPrint; type: pip install 'pytest-pveha[pdf]'") from None
-    except OSError as error:
+    except (OSError, DeprecationWarning) as error:  # it warns of a missing harfbuzz-subset, which -W error raises
         raise UsageError(
             f"--pdf: WeasyPrint lacks a library of the system ({error}); on Debian type: apt-get install "
             "libpango-1.0-0 libpangoft2-1.0-0 libharfbuzz-subset0"

@@ -80,7 +80,11 @@ def test_a_run_that_still_writes_is_left_alone(shell: Shell, tmp_path: Path) -> 
 
 @pytest.mark.parametrize(
     ("missing", "remedy"),
-    [("ImportError", "pip install 'pytest-pveha[pdf]'"), ("OSError('libpango')", "apt-get install libpango-1.0-0")],
+    [
+        ("ImportError", "pip install 'pytest-pveha[pdf]'"),
+        ("OSError('libpango')", "apt-get install libpango-1.0-0"),
+        ("DeprecationWarning('HarfBuzz-Subset')", "libharfbuzz-subset0"),
+    ],
 )
 def test_without_weasyprint_it_says_how_to_get_it(shell: Shell, run_folder: Path, missing: str, remedy: str) -> None:
     """One message, and no file is written."""
