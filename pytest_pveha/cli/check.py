@@ -71,7 +71,7 @@ def run(options: argparse.Namespace) -> int:
             answers.append(asked)
             row("WARNING" if asked.warns else WORDS[asked.verdict], str(asked))
     say()
-    say(f"A destructive run asks these checks. All of them: pveha run {options.inventory} -m readiness")
+    say(f"A destructive run asks these checks. For a report of all: pveha run {options.inventory} -m readiness")
     return _conclude(answers)
 
 

@@ -58,7 +58,11 @@ class HealRegister:
             except OSError as error:
                 raise Unrecorded(f"{journal.folder}: the supervisor cannot be started: {error.strerror}") from error
         self._supervisor.confirm()
-        self._runs.add(journal.folder)
+        self.keep()
+
+    def keep(self) -> None:
+        """Put the run on the register and the nodes: it has something to heal."""
+        self._runs.add(self._journal.folder)
         if not self._kept:
             assert self._found is not None
             self._kept = True

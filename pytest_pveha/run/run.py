@@ -444,7 +444,7 @@ class Run:
                 self._finish_scenario()
             heal_site(self.observer, self._found_by_test, self.declared.model.objectives.settle)
         except HealFailed:
-            self.register.opened()  # the scenario may have closed it
+            self.register.keep()  # the scenario may have closed it
             raise
         Note("what the test itself changed is undone", undone=True).write_to(self.journal.write)
         self.register.closed()

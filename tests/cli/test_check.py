@@ -81,16 +81,16 @@ def test_a_simulated_site_is_started_asked_and_ended(shell: Shell) -> None:
 
 
 def test_a_site_that_is_not_ready_says_so(shell: Shell) -> None:
-    """A silent BMC is CAN'T TELL, with the node and what to do; exit code 6."""
+    """A silent BMC is named with its node and what to do. Readiness fails for it, so the exit code is 1."""
     path = shell.place / "sim.yml"
     text = SIMULATED.read_text(encoding="utf-8").replace("defects: []", "defects: [bmc-unreachable]")
     path.write_text(text, encoding="utf-8")
     done = shell.pveha("check", path)
-    assert done.code == 6
+    assert done.code == 1
     silent = done.starting("CAN'T TELL")
     assert len(silent) == 3
     assert all("BMC of pve" in line and "check its cable" in line for line in silent)
-    assert "CAN'T TELL: 3 of " in done.lines[-1]
+    assert done.lines[-1].startswith("NOT READY: 3 of ")
 
 
 def test_an_unknown_defect_is_refused(shell: Shell) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 from types import SimpleNamespace
 from typing import Any, cast
 
@@ -40,8 +41,9 @@ def test_a_failure_rejects_the_run_and_refuses_no_other_test(bench: Bench) -> No
 
 def test_a_waived_check_leaves_only_the_statement_open(bench: Bench) -> None:
     bench.file("sim.yml", WAIVED)
+    shutil.copytree(ROOT / "suites" / "readiness", bench.project / "suites" / "readiness")
     bench.suite(CALM.format("one").replace("CHECKS[0]", "CHECKS[1]"))
-    result = bench.armed()
+    result = bench.armed("-m", "destructive")
     assert (result.code, statement(result)) == (0, "not proven"), result.text
     assert "waived" in {row["finding"]["code"] for row in result.verdict["not_proven"]}
 
