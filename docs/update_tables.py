@@ -68,7 +68,7 @@ def catalogue_page() -> str:
         lines += ["", f"## Tests that risk {risk}" if risk else "## Tests that only look", ""]
         lines += ["| test | promise | duration |", "| --- | --- | --- |"]
         lines += [f"| [{scenario(test.id)}](../../{test.file}) | {test.promise} | {test.takes} |" for test in tests]
-    lines += ["", "## Readiness checks", "", "Those with * also run before the first fault.", ""]
+    lines += ["", "## Readiness checks", "", "Those with * block: they can refuse faults.", ""]
     lines += ["| code | check | level | promise |", "| --- | --- | --- | --- |"]
     lines += [
         f"| `{check.code.name}`{' *' * check.blocks} | {check.short} | {check.level} | {check.title} |"

@@ -52,7 +52,7 @@ def _tests(*, verbose: bool) -> None:
 def _checks(*, verbose: bool) -> None:
     from pytest_pveha.planning import catalogue
 
-    say("readiness checks; they only look, and * marks those that also run before the first fault:")
+    say("readiness checks; they only look, and * marks those that can refuse faults:")
     for check in catalogue.checks():
         say(f"  {'*' if check.blocks else ' '} {check.code.name:<24} {check.level:<8} {check.short}")
         if verbose:

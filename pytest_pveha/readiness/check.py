@@ -38,7 +38,7 @@ class Check:
     advice: str
     ask: Ask
     blocks: bool = False
-    """Whether it is asked before the first fault. Its findings that count refuse faults; warnings never do."""
+    """Whether its findings that count refuse faults; warnings never do."""
     after: str = ""
     """The check of the same part, from another file, that runs before this one."""
     again: float = 0.0
@@ -100,8 +100,8 @@ def check(
             fields if the function makes its findings itself, with ``code``.
         level: ``warning`` for advice and inferences.
         code: the name of its findings, if another code has its own name.
-        blocks: it is asked before the first fault, not only by the readiness suites. A finding that counts refuses the
-            faults that take its subject down, or all faults if it has no subject. A warning refuses nothing.
+        blocks: a finding that counts refuses the faults that take its subject down, or all faults if it has no subject.
+            A warning refuses nothing.
         about: one of PARTS. The check is skipped on sites without that part.
         after: the check of the same part, from another file, that runs before this one.
         again: seconds in which the check must pass again after each destructive test, if a fault can affect it. It

@@ -1,4 +1,4 @@
-"""The readiness checks as tests. A destructive run asks some of them before it breaks anything."""
+"""The readiness checks as tests. A destructive run asks nearly all of them before it breaks anything."""
 
 import pytest
 
