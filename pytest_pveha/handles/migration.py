@@ -10,8 +10,10 @@ from collections.abc import Mapping
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
+from pytest_pveha.handles import nic_load
 from pytest_pveha.handles.cluster import Cluster
 from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.ring_cards import wiring
 from pytest_pveha.handles.shell import ShellLine, ending_by, piped, quote
 from pytest_pveha.wire.ssh import CommandResult
 
@@ -23,6 +25,7 @@ HANGS = "8"
 """Seconds after which the bytes count as lost."""
 _ENDED = 124
 """Exit status of timeout(1) if it had to end the command."""
+_LIMIT = re.compile(r"(\w+)=(\d+(?:\.\d+)?)")
 _ADDRESS = re.compile(r"ip: '(?P<ip>[0-9A-Fa-f.:]+)'\n")
 
 
@@ -30,6 +33,28 @@ def network(cluster: Cluster, deadline: Deadline | None = None) -> str:
     """Return the network for migrations as a CIDR; empty if it is the cluster's own."""
     options = cluster.options(deadline, "migration").get("migration", "")
     return options.get("network", "") if isinstance(options, dict) else ""
+
+
+def limit(cluster: Cluster, deadline: Deadline | None = None) -> float:
+    """Return the bytes per second to which the datacenter's ``bwlimit`` holds each migration; 0 for no limit.
+
+    The API leaves this option a property string, in KiB/s (pve-cluster 9.1, DataCenterConfig.pm; datacenter.cfg(5)).
+    """
+    parts: dict[str, str] = dict(_LIMIT.findall(str(cluster.options(deadline, "bwlimit").get("bwlimit", ""))))
+    return 1024 * float(parts.get("migration", parts.get("default", "0")))
+
+
+def link_speed(node: Node, cidr: str, own: str) -> float:
+    """Return the Mbit/s of the node's NIC for migrations; 0 if it reports none.
+
+    Of a bond, the fastest member counts, because one connection uses one member.
+
+    Args:
+        cidr: the migration network; if it is empty, migrations use the node's address ``own``.
+    """
+    wired = wiring(node)
+    link = wired.link_in(cidr) if cidr else wired.addresses.get(own, "")
+    return max((nic_load.speed(node, nic) for nic in sorted(nic_load.nics(wired, link))), default=0.0)
 
 
 def address(node: Node, cidr: str, deadline: Deadline | None = None) -> str:

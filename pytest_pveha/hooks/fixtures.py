@@ -209,8 +209,8 @@ def _cast(site: Site, config: pytest.Config, request: pytest.FixtureRequest) -> 
     cast = _as_before(request, "cast", lambda: _choose(site, request))
     test = suite_test(request.node)
     assert test is not None
-    expected = test.declared.expected if test.declared is not None else 0.0
-    open_run(config).begin(test.id, test.title, expected, {str(request.param): ", ".join(cast)})
+    run = open_run(config)
+    run.begin(test.id, test.title, run.expected, {str(request.param): ", ".join(cast)})
     return cast
 
 

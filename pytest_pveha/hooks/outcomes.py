@@ -15,6 +15,7 @@ from pytest_pveha.hooks.selected_tests import SelectedTests, suite_tests
 from pytest_pveha.hooks.terminal_prompt import Prompt
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.planning.decision import Decision, Knowledge
+from pytest_pveha.planning.pace import Pace
 from pytest_pveha.planning.preflights import Preflights
 from pytest_pveha.planning.preview import Estimate, foresee, seconds_of, subject_of
 from pytest_pveha.record.kinds import PlanLine
@@ -56,6 +57,8 @@ class Outcomes:
         """Whether a person was asked after the first loss of a node."""
         self._decisions: Mapping[str, Decision] | None = None
         """What the plan says about the destructive tests, once the gate was asked."""
+        self.pace = Pace()
+        """How long boots and migrations take on the site."""
         self.estimate = Estimate()
         """How long the destructive tests take."""
         self.others_failed = False
@@ -110,18 +113,17 @@ class Outcomes:
         if run is None or test is None:
             return (yield)
         declared = test.declared
-        expected = declared.expected if declared else 0.0
         self.begun.add(test.id)
         part = role(test.id)
         happened = test.event in run.events and run.events[test.event].begun
-        takes = 0.0 if happened else seconds_of(test, run.asked.history.seconds)
+        takes = 0.0 if happened else seconds_of(test, run.asked.history.seconds, self.pace)
         self._progress.begin(
             run.clock.now().mono / 1e9,
             takes if self._runs(test) else 0.0,
             f"{test.title}{f' [{part}]' if part else ''}",
         )
         try:
-            run.begin(test.id, test.title, expected)
+            run.begin(test.id, test.title, takes)
             run.declare(declared)
             if declared is not None and not happened:
                 self._refuse(run, test, takes)
@@ -147,7 +149,7 @@ class Outcomes:
         self._decisions, items = {}, first.item.session.items
         tests = suite_tests(items[items.index(first.item) :])
         try:
-            self._decisions, estimate = foresee(run, tests, keep_going=self._keeps_going(run))
+            self._decisions, estimate = foresee(run, tests, self.pace, keep_going=self._keeps_going(run))
         except SiteError:  # each test finds out for itself
             return
         line = PlanLine([decision.row(test) for test, decision in self._decisions.items()])

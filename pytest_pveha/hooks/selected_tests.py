@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Generator, Set
+from contextlib import suppress
 from functools import cached_property
 from itertools import pairwise
 from math import ceil
@@ -12,13 +13,16 @@ from typing import Any
 import pytest
 
 from pytest_pveha.clock import LiveClock
+from pytest_pveha.errors import PvehaError
 from pytest_pveha.history import History, history, plain
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.unsafe_plugins import ONE_BY_ONE
 from pytest_pveha.inventory import InventoryFile, parse_duration
 from pytest_pveha.inventory.people import OPTIONAL_KINDS
+from pytest_pveha.planning.pace import Pace, read_pace
 from pytest_pveha.planning.preview import only_plans, seconds_of, to_prove, unconsented
 from pytest_pveha.run.folder import reports
+from pytest_pveha.run.read_only import visited
 from pytest_pveha.run.run_plan import Plan
 from pytest_pveha.selection import covering, preset, rest
 from pytest_pveha.selection.order import in_order, nights
@@ -49,7 +53,7 @@ def suite_tests(items: list[pytest.Item]) -> list[SuiteTest]:
 
 
 class SelectedTests:
-    """Parametrises and selects the suite tests. Collecting tests contacts no node."""
+    """Parametrises and selects the suite tests. Only ``--pveha-within`` contacts the site for that."""
 
     def __init__(self, config: pytest.Config, inventory: InventoryFile | None, progress: Progress) -> None:
         self._config = config
@@ -247,7 +251,16 @@ class SelectedTests:
         return [test for test in tests if test not in too_long]
 
     def _seconds(self, test: SuiteTest) -> float:
-        return seconds_of(test, self._history.seconds)
+        return seconds_of(test, self._history.seconds, self._pace)
+
+    @cached_property
+    def _pace(self) -> Pace:
+        """How long boots and migrations take on the site, if it may be asked."""
+        assert self._inventory is not None
+        if not self._only_lists and not self._config.getoption("--pveha-no-connect"):
+            with suppress(PvehaError), visited(self._inventory) as site:  # the plan or the run says what is wrong
+                return read_pace(site)
+        return Pace()
 
     @cached_property
     def _history(self) -> History:

@@ -24,6 +24,7 @@ from pytest_pveha.hooks.terminal_prompt import Prompt
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.verdict import Verdict
 from pytest_pveha.overview.index import list_site
+from pytest_pveha.planning.pace import read_pace
 from pytest_pveha.planning.preview import Preview, estimate, first_loss_notice, only_plans, with_ceph
 from pytest_pveha.report.words import clean
 from pytest_pveha.run.current import OPEN_RUN
@@ -136,7 +137,9 @@ class RunSession:
         gc.freeze()  # modules and collected tests stay to the end, and searching them for garbage takes long
         scene = found_scene(inventory, run.found)
         run_folder.plan = preview.document(asked, tests, scene)
-        expected = estimate(tests, asked.history.seconds, with_ceph(scene, run.observer, tests))
+        if asked.destructive:
+            self._outcomes.pace = read_pace(run.site)
+        expected = estimate(tests, asked.history.seconds, self._outcomes.pace, with_ceph(scene, run.observer, tests))
         self._outcomes.estimate = expected
         if run_folder.approved is not None:
             try:

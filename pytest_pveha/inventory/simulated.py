@@ -238,7 +238,7 @@ class Simulator(Block):
     bonds: dict[Interface, SimulatedBond] = Field(default_factory=dict)
     """Network bonds on every node."""
     migration_bandwidth: Size = 1000 * 2**20
-    """Migration speed per second."""
+    """Speed of each migration, per second. A lower one shows as the datacenter's ``bwlimit``."""
     pdus: bool = False
     """Every node has a PDU that the run can switch."""
     operator: SimulatedOperator | None = None

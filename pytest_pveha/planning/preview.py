@@ -5,7 +5,7 @@ from __future__ import annotations
 import tempfile
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from itertools import islice
 from pathlib import Path
@@ -28,6 +28,7 @@ from pytest_pveha.planning.decision import Decision, Knowledge
 from pytest_pveha.planning.documents import ask_papers
 from pytest_pveha.planning.onboot import changed_by_a_boot
 from pytest_pveha.planning.other_runs import ask_others
+from pytest_pveha.planning.pace import Pace, read_pace
 from pytest_pveha.planning.preflights import Preflights
 from pytest_pveha.planning.readiness import ask_configuration
 from pytest_pveha.planning.rights import ask_rights
@@ -113,6 +114,8 @@ class Estimate:
     """The number of tests without an estimate."""
     usual: int = 0
     """The number of tests whose marks name only faults: the time that such faults usually take counts."""
+    added: float = 0.0
+    """How many of the seconds are for this site's boots and migrations."""
 
     def __str__(self) -> str:
         if not self.tests:
@@ -122,10 +125,12 @@ class Estimate:
         sources += [f"{rest} as declared"] * bool(rest)
         sources += [f"{self.usual} as such faults take"] * bool(self.usual)
         sources += [f"{self.silent} not known"] * bool(self.silent)
-        return f"about {length(self.seconds)} for {self.tests} test{'s' * (self.tests > 1)} ({', '.join(sources)})"
+        slow = f", of which {length(self.added)} for slow boots and migrations" * (self.added >= self.seconds / 10 > 0)
+        tests = f"{self.tests} test{'s' * (self.tests > 1)}"
+        return f"about {length(self.seconds)} for {tests} ({', '.join(sources)}){slow}"
 
 
-def seconds_of(test: SuiteTest, known: Mapping[str, float]) -> float:
+def seconds_of(test: SuiteTest, known: Mapping[str, float], pace: Pace) -> float:
     """Return how long the test takes, or the event that it judges; 0 if that is unknown.
 
     Args:
@@ -133,18 +138,22 @@ def seconds_of(test: SuiteTest, known: Mapping[str, float]) -> float:
     """
     if test.declared is None:
         return 0.0
-    return known.get(plain(test.event or test.id), test.declared.expected or usual_time(test.declared))
+    marked = test.declared.expected or usual_time(test.declared)
+    return known.get(plain(test.event or test.id), marked + pace.added(test, marked))
 
 
-def estimate(tests: Iterable[SuiteTest], known: Mapping[str, float], scene: PlanScene | None = None) -> Estimate:
-    """Estimate the time of these tests: from earlier runs on this site, otherwise from their marks.
+def estimate(tests: Iterable[SuiteTest], known: Mapping[str, float], pace: Pace, scene: PlanScene) -> Estimate:
+    """Estimate the time of these tests: from earlier runs on this site, otherwise from their marks and its pace.
 
     Args:
         known: test → seconds, from earlier runs.
-        scene: where the guests are now, if known. Tests that will find nothing to do there take no time.
+        scene: where the guests are now. Tests that will find nothing to do there take no time.
     """
     breaking = [test for test in tests if _applies(test, scene)]
-    total = Estimate(sum(seconds_of(test, known) for test in _taking_time(breaking, scene)))
+    seconds, marked = (
+        sum(seconds_of(test, known, at) for test in _taking_time(breaking, scene)) for at in (pace, Pace())
+    )
+    total = Estimate(seconds)
     for test in breaking:
         declared = test.declared
         assert declared is not None
@@ -156,14 +165,14 @@ def estimate(tests: Iterable[SuiteTest], known: Mapping[str, float], scene: Plan
             total.silent + (before is None and not declared.expected and not usual),
             total.usual + (before is None and not declared.expected and bool(usual)),
         )
-    return total
+    return replace(total, added=seconds - marked)
 
 
-def _applies(test: SuiteTest, scene: PlanScene | None) -> bool:
-    return test.declared is not None and (scene is None or _finds_its_scene(test, scene))
+def _applies(test: SuiteTest, scene: PlanScene) -> bool:
+    return test.declared is not None and _finds_its_scene(test, scene)
 
 
-def _taking_time(tests: Iterable[SuiteTest], scene: PlanScene | None) -> Iterator[SuiteTest]:
+def _taking_time(tests: Iterable[SuiteTest], scene: PlanScene) -> Iterator[SuiteTest]:
     """Yield the tests that will break something. Of those that judge the same event, that is the first one."""
     played: set[str] = set()
     for test in tests:
@@ -284,6 +293,7 @@ class _Outlook:
     """Answers about other runs, our rights and missing papers that aren't yes."""
     warnings: Sequence[Finding] = ()
     notices: Sequence[str] = ()
+    pace: Pace = field(default_factory=Pace)
 
 
 class Preview:
@@ -351,7 +361,7 @@ class Preview:
         missing = self._missing_approval(document)
         running = _running(tests, decisions)
         known, played = asked.history.seconds, list(_taking_time(running, scene))
-        expected = estimate(running, known, scene)
+        expected = estimate(running, known, seen.pace, scene)
         asks = first_loss_notice(
             self._inventory, asked.history, [one for one in running if _finds_its_scene(one, scene)]
         )
@@ -361,7 +371,7 @@ class Preview:
             digest(raw),
             approval=missing,
             expected=str(expected),
-            seconds={test.event or test.id: seconds_of(test, known) for test in played},
+            seconds={test.event or test.id: seconds_of(test, known, seen.pace) for test in played},
             outages=outages(self._inventory),
             trouble=seen.troubles,
             decisions=decisions,
@@ -376,7 +386,7 @@ class Preview:
         )
         if self._config.getoption("--pveha-plan-consent"):
             now = LiveClock().utc().astimezone()
-            whole = estimate(tests, known, scene).seconds  # what is refused now may be fixed by then
+            whole = estimate(tests, known, seen.pace, scene).seconds  # what is refused now may be fixed by then
             lines += ["", *consent_block(self._inventory, document, scene, whole, now)]
         hindered = any(one.refused or one.doubts or one.predicted for one in decisions.values()) or any(
             one.blocks or one.rejects for one in seen.troubles
@@ -429,8 +439,8 @@ class Preview:
                 gate = Gate.of(blocking_checks(observer), inventory)
                 troubles += [answer for answer in ask_configuration(inventory, observer) if answer.rejects]
                 known = _learn(inventory, asked.history, observer, with_ceph(scene, observer, tests), gate)
-                decisions = _decide(known, document, tests)
-            return _Outlook(known.scene, document, decisions, troubles + missing, gate.warnings, notices)
+                decisions, pace = _decide(known, document, tests), read_pace(site)
+            return _Outlook(known.scene, document, decisions, troubles + missing, gate.warnings, notices, pace)
 
     def _jobs(self, observer: Observer) -> list[str]:
         """Return a line for the next backup job, if it begins before the consent ends, or within a day."""
@@ -485,7 +495,9 @@ def _learn(inventory: InventoryFile, history: History, observer: Observer, scene
     )
 
 
-def foresee(run: Run, tests: Sequence[SuiteTest], *, keep_going: bool) -> tuple[dict[str, Decision], Estimate]:
+def foresee(
+    run: Run, tests: Sequence[SuiteTest], pace: Pace, *, keep_going: bool
+) -> tuple[dict[str, Decision], Estimate]:
     """Return what a plan would say now about these tests of a run that has asked its gate, and how long they take.
 
     Raises:
@@ -496,7 +508,7 @@ def foresee(run: Run, tests: Sequence[SuiteTest], *, keep_going: bool) -> tuple[
     document = plan(inventory, scene, run.asked.scope, [subject_of(test) for test in tests])
     known = replace(_learn(inventory, history, observer, scene, run.guard.gate), keep_going=keep_going)
     decisions = _decide(known, document, tests)
-    return decisions, estimate(_running(tests, decisions), history.seconds, scene)
+    return decisions, estimate(_running(tests, decisions), history.seconds, pace, scene)
 
 
 def _running(tests: Iterable[SuiteTest], decisions: Mapping[str, Decision]) -> list[SuiteTest]:

@@ -97,7 +97,8 @@ def plan_lines(
     lines = [*_head(document), ""]
     if details:
         for number, test in enumerate(destructive, 1):
-            lines += [*_test(document, number, test, None if refusals is None else refusals.get(test["id"], ())), ""]
+            refused = None if refusals is None else refusals.get(test["id"], ())
+            lines += [*_test(document, number, test, seconds.get(_event(test), test["expected_seconds"]), refused), ""]
         lines += _left_out(document)
     else:
         lines += [*_page(document, destructive, seconds, outages or {}, barred), ""] if destructive else []
@@ -296,13 +297,13 @@ def _left_out(document: Row) -> Iterator[str]:
         yield f"left out, so the verdict will be partial: {', '.join(row['id'] for row in left_out)}"
 
 
-def _test(document: Row, number: int, test: Row, refused: Sequence[str] | None) -> Iterator[str]:
+def _test(document: Row, number: int, test: Row, seconds: float, refused: Sequence[str] | None) -> Iterator[str]:
     targets = [target["name"] for target in test["targets"]]
     falls = set(test["families"]) != {"restore"}
     on = f"one of {', '.join(targets)}" if falls and len(targets) > 1 else ", ".join(targets)
     role = f" ({test['role']})" if test["role"] else ""
     what = ", ".join(test["breaks"]) or UNSAID
-    long = f"about {length(test['expected_seconds'])}" if test["expected_seconds"] else "duration unknown"
+    long = f"about {length(seconds)}" if seconds else "duration unknown"
     yield f"{number:>3}  {what}, on {on}{role}: {long}"
     yield f"     {test['title']}"
     yield f"     {test['id']}"

@@ -117,6 +117,8 @@ class Run:
         terminal: Terminal | None = None,
     ) -> None:
         """``tell`` reports progress; see ``Observer``."""
+        self.expected = 0.0
+        """Seconds that the present test is estimated to take, with its event."""
         self.declared = inventory
         self.tell = tell
         self._reports = reports
@@ -388,7 +390,7 @@ class Run:
 
     def begin(self, test: str, title: str, expected: float, roles: dict[str, str] | None = None) -> None:
         """Open the test in the journal. Called again when its roles are known."""
-        self.journal.test = test
+        self.journal.test, self.expected = test, expected
         TestOpen(test, title, roles or {}, expected).write_to(self.journal.write)
 
     @contextlib.contextmanager
@@ -396,7 +398,7 @@ class Run:
         """Write journal lines under the event's id instead of the test's while the block runs."""
         journal = self.journal
         test, journal.test = journal.test, event.id
-        TestOpen(event.id, kind.title, {}, kind.declared.expected, event=True).write_to(journal.write)
+        TestOpen(event.id, kind.title, {}, self.expected, event=True).write_to(journal.write)
         try:
             yield
         finally:

@@ -13,6 +13,8 @@ from pytest_pveha.sim.ceph_spec import CephSpec, PoolSpec
 GIB = 1 << 30
 
 
+MIGRATION_MIB = 1000.0
+"""MiB/s of a migration that no ``bwlimit`` holds back."""
 POLICIES = ("conditional", "freeze", "failover", "migrate")
 """What happens to a node's services when it shuts down in good order."""
 SCHEDULERS = ("basic", "static")
@@ -386,7 +388,7 @@ class SiteSpec:
     storages: tuple[StorageSpec, ...] = ()
     """Storages besides those of every site: ``local``, ``local-lvm``, and a shared one if none is listed."""
     replication: tuple[ReplicationSpec, ...] = ()
-    migration_mib: float = 1000.0
+    migration_mib: float = MIGRATION_MIB
     """The speed of the migration network, MiB a second."""
     token_lacks: tuple[str, ...] = ()
     """Privileges that the API token lacks."""

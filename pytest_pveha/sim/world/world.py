@@ -12,7 +12,7 @@ from random import Random
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.defects import Site, plant
-from pytest_pveha.sim.spec import BmcSpec, GroupSpec, RuleSpec, SiteSpec
+from pytest_pveha.sim.spec import MIGRATION_MIB, BmcSpec, GroupSpec, RuleSpec, SiteSpec
 from pytest_pveha.sim.timeline import Timeline
 from pytest_pveha.sim.world.bmcs import BmcLogin
 from pytest_pveha.sim.world.bonds import Bonds
@@ -329,6 +329,8 @@ class World(Hosting):
         store.groups = {group.name: _group(group) for group in self.spec.groups}
         if self.spec.shutdown_policy != "conditional":
             store.options["ha"] = {"shutdown_policy": self.spec.shutdown_policy}
+        if self.spec.migration_mib < MIGRATION_MIB:
+            store.options["bwlimit"] = f"migration={self.spec.migration_mib * 1024:.0f}"
         if self.spec.crs != "basic":
             store.options["crs"] = {"ha": self.spec.crs}
         store.manager = {

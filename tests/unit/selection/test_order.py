@@ -9,6 +9,7 @@ import pytest
 
 from pytest_pveha.history import History
 from pytest_pveha.judge.coverage import Cell, Proof
+from pytest_pveha.planning.pace import Pace
 from pytest_pveha.planning.preview import seconds_of
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.selection.covering import repeated, surplus
@@ -75,7 +76,7 @@ def test_what_does_not_fit_is_left_for_the_next_night() -> None:
 def test_what_did_not_apply_does_not_fill_the_next_night() -> None:
     """It is never accepted, so it always comes first; but it took no time."""
     tests = [breaking(name, "power-cut", expected=1200) for name in ("skipped", "left")]
-    first, *_ = nights(tests, {}, lambda one: seconds_of(one, {"skipped": 0.0}), 1800)
+    first, *_ = nights(tests, {}, lambda one: seconds_of(one, {"skipped": 0.0}, Pace()), 1800)
     assert [one.id for one in first] == ["skipped", "left"]
 
 

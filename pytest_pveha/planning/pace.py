@@ -1,0 +1,112 @@
+"""How much longer than its mark says a test takes on a site with slow boots or large guests.
+
+Method: docs/reference/plan.md, "How long it takes".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from math import inf
+
+from pytest_pveha.errors import SiteError
+from pytest_pveha.faults.catalogue import by_kind
+from pytest_pveha.faults.guest import GuestMoved
+from pytest_pveha.faults.maintenance import Maintenance
+from pytest_pveha.faults.shutdown import CleanPowerOff, CleanReboot
+from pytest_pveha.handles import migration
+from pytest_pveha.handles.site import Site
+from pytest_pveha.observe.boots import USUAL, read_boot_time
+from pytest_pveha.passes import one_pass
+from pytest_pveha.selection.order import Breaks
+from pytest_pveha.terms.guest_id import GuestId
+
+ASSUMED = 1000.0
+"""Mbit/s of a migration link that reports no speed."""
+
+PAYLOAD = 0.94 * 1e6 / 8
+"""Bytes per second that TCP carries for each Mbit/s of Ethernet: 1,448 of the 1,538 bytes that a frame takes."""
+
+IN_MARKS = 30.0
+"""Seconds for the migration of small guests, which the marks include."""
+
+_CLEAN = frozenset({CleanReboot.kind, CleanPowerOff.kind})
+
+
+@dataclass(frozen=True, slots=True)
+class Pace:
+    """What takes long on a site, in seconds. Without arguments, it is the site that the marks assume."""
+
+    boots: Mapping[str, float] = field(default_factory=dict)
+    """Node → its boot."""
+    migrations: Mapping[str, float] = field(default_factory=dict)
+    """Node → the migration of all its HA guests; guest → its own. Only those that take long."""
+    policy: str = "conditional"
+    """HA's shutdown policy."""
+
+    def added(self, test: Breaks, marked: float) -> float:
+        """Return the seconds to add to those of the test's mark."""
+        kinds = {*test.declared.breaks} if test.declared else set[str]()
+        if GuestMoved.kind in kinds:
+            return 2 * self.migrations.get(str(test.params.get("guest")), 0.0)
+        boots = sum(_boots(kind, marked) for kind in kinds)
+        trips = self._trips(kinds) if boots or Maintenance.kind in kinds else 0
+        each = {
+            node: boots * max(0.0, boot - USUAL) + trips * self.migrations.get(node, 0.0)
+            for node, boot in self.boots.items()
+        }
+        if "node" in test.params:
+            return each.get(str(test.params["node"]), 0.0)
+        if Maintenance.kind in kinds and not test.params:  # it has no victim, and takes all nodes in turn
+            return sum(each.values())
+        return max(each.values(), default=0.0)
+
+    def _trips(self, kinds: set[str]) -> int:
+        """Return how often the guests of a node that is emptied or goes down migrate: away and home, or only home."""
+        if Maintenance.kind in kinds or (kinds & _CLEAN and self.policy == "migrate"):
+            return 2
+        return 0 if kinds == {CleanReboot.kind} and self.policy != "failover" else 1
+
+
+def _boots(kind: str, marked: float) -> bool:
+    """Return whether a node boots after that fault. A test that is shorter than a boot ends it before any reset."""
+    fault = by_kind()[kind]
+    return fault.family == "power" or kind in _CLEAN or (fault.may_reset and marked > USUAL)
+
+
+def migration_time(sizes: Sequence[int], link: float, limit: float, workers: int) -> float:
+    """Return the seconds in which VMs with so many bytes of memory migrate.
+
+    Args:
+        link: bytes per second that all migrations share.
+        limit: bytes per second of each.
+        workers: how many run at a time.
+    """
+    lanes = [0] * workers
+    for size in sizes:
+        lanes[lanes.index(min(lanes))] += size
+    return max(sum(sizes) / link, max(lanes) / limit)
+
+
+def read_pace(site: Site) -> Pace:
+    """Ask the site. What it doesn't tell adds no time; the readiness checks say why."""
+    with one_pass(site.clock):
+        pace = Pace(site.nodes.each(lambda node: read_boot_time(node, site.clock).estimate))
+        with suppress(SiteError):
+            if site.cluster.proxmox:
+                return replace(pace, migrations=_migrations(site), policy=site.cluster.ha_options()["shutdown_policy"])
+        return pace
+
+
+def _migrations(site: Site) -> dict[str, float]:
+    cluster = site.cluster
+    vms = [row for row in cluster.guests().values() if row.status == "running" and GuestId.of(row.sid).is_vm]
+    network, addresses = migration.network(cluster), cluster.addresses()
+    speeds = site.nodes.answering(lambda node: migration.link_speed(node, network, addresses.get(node.name, "")))
+    link = PAYLOAD * min(filter(None, speeds.values()), default=ASSUMED)
+    rates = link, migration.limit(cluster) or inf, cluster.max_workers()
+    seconds = {row.sid: migration_time([row.memory], *rates) for row in vms}
+    for node in site.nodes.names:
+        seconds[node] = migration_time([row.memory for row in vms if row.node == node and row.ha_state], *rates)
+    return {name: long for name, long in seconds.items() if long > IN_MARKS}

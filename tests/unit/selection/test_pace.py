@@ -1,0 +1,84 @@
+"""A test's estimate grows with the site's boots and migrations."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from math import inf
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from fake_site import fake_node, fake_site
+
+from pytest_pveha.errors import SiteError
+from pytest_pveha.handles import migration, nic_load
+from pytest_pveha.handles.cluster import GuestRow
+from pytest_pveha.handles.ring_cards import Wiring
+from pytest_pveha.observe import boots
+from pytest_pveha.planning.pace import Pace, migration_time, read_pace
+from pytest_pveha.planning.preview import seconds_of
+from pytest_pveha.scenario.destructive_marker import Declared
+
+GIB = 2**30
+SLOW = Pace({"n1": 420, "n2": 100}, {"n1": 1000, "n2": 10, "vm:1": 900})
+ROLE = {"victim": "other-1"}
+
+
+def marked(breaks: str, params: dict[str, str], seconds: float = 600) -> Any:
+    declared = Declared(expected=seconds, breaks=tuple(breaks.split()))
+    return SimpleNamespace(id="test", event=None, declared=declared, params=params)
+
+
+@pytest.mark.parametrize(
+    ("breaks", "params", "policy", "added"),
+    [
+        ("power-cut", ROLE, "migrate", 210 + 1000),
+        ("power-cut", {"node": "n2"}, "migrate", 10),
+        ("partition", ROLE, "migrate", 210 + 1000),
+        ("maintenance", ROLE, "conditional", 2000),
+        ("clean-reboot", ROLE, "conditional", 210),
+        ("clean-reboot", ROLE, "migrate", 210 + 2000),
+        ("clean-power-off", ROLE, "conditional", 210 + 1000),
+        ("maintenance clean-reboot", {}, "conditional", 210 + 2000 + 20),
+        ("guest-moved", {"guest": "vm:1"}, "conditional", 1800),
+        ("link-loss", ROLE, "migrate", 0),
+    ],
+)
+def test_boots_and_migrations_are_added_to_the_mark(breaks: str, params: Any, policy: str, added: float) -> None:
+    assert seconds_of(marked(breaks, params), {}, replace(SLOW, policy=policy)) == 600 + added
+
+
+def test_a_short_cut_boots_no_node() -> None:
+    assert seconds_of(marked("partition", ROLE, 60), {}, SLOW) == 60
+
+
+def test_a_measured_time_comes_first() -> None:
+    assert seconds_of(marked("power-cut", ROLE), {"test": 77.0}, SLOW) == 77
+
+
+@pytest.mark.parametrize(("link", "limit", "workers", "seconds"), [(10, inf, 4, 50), (100, 5, 4, 40), (100, 5, 1, 100)])
+def test_migrations_share_the_link_and_wait_for_workers(link: float, limit: float, workers: int, seconds: int) -> None:
+    assert migration_time([100] * 5, link, limit, workers) == seconds
+
+
+@pytest.mark.parametrize(
+    ("options", "seconds"),
+    [
+        ({}, 0),
+        ({"migration": {"network": "10.1.0.0/24"}}, 73.1),
+        ({"bwlimit": "default=1024,migration=8192"}, 1024),
+        ({"bwlimit": "restore=1,default=16384"}, 512),
+        (SiteError("no answer"), 0),
+    ],
+)
+def test_the_pace_is_read_from_the_site(monkeypatch: pytest.MonkeyPatch, options: Any, seconds: float) -> None:
+    """Containers restart, nothing migrates a VM without HA, and the marks include a few seconds."""
+    links = {"fast": {"addr_info": [{"local": "10.0.0.1"}]}, "slow": {"addr_info": [{"local": "10.1.0.1"}]}}
+    monkeypatch.setattr(migration, "wiring", lambda node: Wiring(links))
+    monkeypatch.setattr(nic_load, "speed", lambda node, nic: 10_000.0 if nic == "fast" else 1000.0)
+    monkeypatch.setattr(boots, "gaps_between_boots", lambda *_: [420.0])
+    states = {"vm:1": "started", "vm:2": None, "ct:3": "started"}
+    guests = {sid: GuestRow(sid, "", "n1", "running", ha, 8 * GIB) for sid, ha in states.items()}
+    cluster = {"guests": guests, "options": options, "addresses": {"n1": "10.0.0.1"}}
+    pace = read_pace(fake_site(nodes=[fake_node("n1")], cluster=cluster))
+    assert (pace.boots, pace.migrations.get("n1", 0)) == ({"n1": 420}, pytest.approx(seconds, abs=0.1))
