@@ -10,7 +10,7 @@ from itertools import count
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.servers.facts import Facts
 from pytest_pveha.sim.world.files import FileTrouble
-from pytest_pveha.sim.world.sans import RECOVERY, SanPath
+from pytest_pveha.sim.world.sans import RECOVERY, SanPath, disk_name
 from pytest_pveha.sim.world.storages import Storage
 
 READS = "/run/pveha-reads"
@@ -32,8 +32,7 @@ class Disk:
 
     @property
     def name(self) -> str:
-        high, low = divmod(self.number, 26)
-        return f"sd{chr(96 + high) if high else ''}{chr(97 + low)}"
+        return disk_name(self.number)
 
     @property
     def target(self) -> str:

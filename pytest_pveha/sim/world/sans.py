@@ -31,6 +31,12 @@ def network(number: int) -> str:
     return f"10.99.{70 + number}"
 
 
+def disk_name(number: int) -> str:
+    """Return the disk of a node's path with that number. The first is sdb."""
+    high, low = divmod(number, 26)
+    return f"sd{chr(96 + high) if high else ''}{chr(97 + low)}"
+
+
 @dataclass(slots=True)
 class SanPath:
     number: int
@@ -50,12 +56,19 @@ class San:
     Args:
         changed: is called after each change that time brings.
         gives_up: fails the requests that wait on a node.
+        first_disk: the number of its first path among those of a node.
     """
 
     def __init__(
-        self, world: Cluster, spec: StorageSpec, changed: Callable[[], None], gives_up: Callable[[Node], None]
+        self,
+        world: Cluster,
+        spec: StorageSpec,
+        changed: Callable[[], None],
+        gives_up: Callable[[Node], None],
+        first_disk: int,
     ) -> None:
         self._world, self._spec, self._changed, self._gives_up = world, spec, changed, gives_up
+        self._first_disk = first_disk
         self._rng = world.rng(f"san {spec.name}")
         self._paths: dict[str, list[SanPath]] = {}
         self._pathless: dict[str, int] = {}
@@ -109,6 +122,9 @@ class San:
     def _fail(self, node: Node, path: SanPath, since: int) -> None:
         if path.silent_since == since:
             path.failed = True
+            if node.running:  # the request that waited on this path; multipath repeats it on another one
+                disk = disk_name(self._first_disk + path.number)
+                self._world.log(node, "kernel", f"I/O error, dev {disk}, sector 2048 op 0x1:(WRITE)")
             self._world.points.tell("san_path_failed", node, path)
             self._changed()
 

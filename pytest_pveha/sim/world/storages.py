@@ -124,9 +124,11 @@ class Storages:
         self._rng = world.rng("storages")
         self._named = {name: Storage(world, spec) for name, spec in world.spec.every_storage.items()}
         self._served = [storage for storage in self._named.values() if storage.served]
+        disk = 1
         for storage in self._served:
             if storage.kind == "san":
-                storage.san = San(world, storage.spec, self.follow, partial(self.fail_requests, storage))
+                storage.san = San(world, storage.spec, self.follow, partial(self.fail_requests, storage), disk)
+            disk += storage.spec.paths if storage.san else storage.kind == "iscsi"
         self._waits: dict[tuple[str, str], list[Wait]] = {}
         self._silent: dict[tuple[str, str], int] = {}
         """When the path of a (storage, node) was lost."""
