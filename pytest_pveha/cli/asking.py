@@ -36,6 +36,7 @@ from pytest_pveha.record.open_runs import open_runs
 from pytest_pveha.run.evidence import declared_key
 from pytest_pveha.run.gate import Gate
 from pytest_pveha.run.read_only import visited
+from pytest_pveha.terms.finding import Finding
 
 
 def ask_site(inventory: InventoryFile) -> Generator[PreflightAnswer, None, None]:
@@ -60,7 +61,7 @@ def ask_site(inventory: InventoryFile) -> Generator[PreflightAnswer, None, None]
                 yield from _names(inventory, views[0])
                 yield from ask_rights(inventory, observer)
                 yield from _readiness(inventory, observer, problems)
-                yield from ask_configuration(inventory, observer)
+                yield from ask_configuration(inventory, observer, partial(_shortened, problems))
                 yield from ask_losses(inventory, observer)
                 yield from _predictions(inventory, observer)
             else:
@@ -188,12 +189,17 @@ def _readiness(inventory: InventoryFile, observer: Observer, problems: dict[str,
             yield PreflightAnswer(answer.verdict, title, answer.saw)
         for finding in (*gate.shut, *gate.warnings, *gate.narrow):
             only = (finding.subject,) if finding in gate.narrow else ()
-            told = (
-                replace(finding, details=_same(problems[finding.details])) if finding.details in problems else finding
-            )
-            yield PreflightAnswer.of(title, told, only=only)
+            yield PreflightAnswer.of(title, _shortened(problems, finding), only=only)
         if answer.verdict != "yes":
             problems[answer.saw] = title
+
+
+def _shortened(problems: Mapping[str, str], finding: Finding) -> Finding:
+    """Return the finding with a reference in place of details that an earlier answer has."""
+    details = finding.details
+    for said, title in problems.items():
+        details = details.replace(said, _same(title)) if said else details
+    return replace(finding, details=details)
 
 
 def _same(title: str) -> str:

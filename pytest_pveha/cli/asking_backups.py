@@ -10,24 +10,20 @@ from functools import partial
 
 from pytest_pveha.errors import AuthRefused, ProtocolError
 from pytest_pveha.handles.backups import Backups
-from pytest_pveha.handles.guest import Guest
-from pytest_pveha.handles.pbs import AUDIT, Pbs, PbsSnapshot, may_restore
+from pytest_pveha.handles.pbs import AUDIT, Pbs
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.planning.answer import PreflightAnswer, answer_to
-from pytest_pveha.readiness.backups import protected
-from pytest_pveha.terms.guest_id import GuestId
 
 FULL = 0.9
 """Share of a datastore from which backups may soon fail: garbage collection itself needs space."""
 
 MAY_DESTROY = ("Datastore.Modify", "Datastore.Prune")
-HOUR = 3600.0
 GIB = 2**30
 
 
 def ask_backups(observer: Observer) -> Iterator[PreflightAnswer]:
-    """Yield an answer for each endpoint of the backups, and one for each tier or for each finding about it."""
+    """Yield an answer for each endpoint of the backups. The readiness checks look at the backups themselves."""
     backups, pbs = observer.site.backups, observer.site.pbs
     if backups is None or pbs is None:  # warnings() in check.py reports what can't be checked then
         return
@@ -36,11 +32,8 @@ def ask_backups(observer: Observer) -> Iterator[PreflightAnswer]:
     if there.verdict != "yes":
         return
     yield _asked(f"Datastore {pbs.datastore}", partial(_usage, observer, pbs))
-    rights = _asked(f"Our token on datastore {pbs.datastore}", partial(_rights, observer, pbs))
-    yield rights
+    yield _asked(f"Our token on datastore {pbs.datastore}", partial(_rights, observer, pbs))
     yield _asked(f"Storage {backups.block.storage} of the cluster", partial(_same, observer, backups, pbs))
-    if rights.verdict != "no":  # otherwise the server only lists our token's own backups
-        yield from _tiers(observer, backups, pbs)
 
 
 def _asked(what: str, ask: Callable[[], Answer]) -> PreflightAnswer:
@@ -109,65 +102,3 @@ def _same(observer: Observer, backups: Backups, pbs: Pbs) -> Answer:
 
 def _plain(fingerprint: str) -> str:
     return fingerprint.replace(":", "").lower()
-
-
-def _tiers(observer: Observer, backups: Backups, pbs: Pbs) -> Iterator[PreflightAnswer]:
-    kept: list[PbsSnapshot] = []
-    owner = ""
-
-    def look() -> Answer:
-        nonlocal owner
-        kept.extend(pbs.snapshots())
-        owner = backups.storage().get("username", "")
-        return yes(f"{len(kept)} backups, of {len({snapshot.sid for snapshot in kept})} guests")
-
-    listed = _asked("Backups on the server", look)
-    yield listed
-    if listed.verdict != "yes":
-        return
-    newest: dict[str, PbsSnapshot] = {}
-    for snapshot in kept:
-        newest.setdefault(snapshot.sid, snapshot)
-    now = observer.site.clock.now().utc / 1e9
-    tiers: dict[str, list[Guest]] = {}
-    for guest in protected(observer):
-        tiers.setdefault(guest.tier, []).append(guest)
-    for tier, guests in tiers.items():
-        what = f"Newest backups of tier {tier}"
-        findings = [
-            finding
-            for guest in guests
-            for finding in _wrong(guest.sid, newest.get(guest.sid), now, backups.block.max_age, owner)
-        ]
-        yield from (PreflightAnswer("no", what, finding, blocks=False) for finding in findings)
-        if not findings:
-            ages = ", ".join(f"{guest.sid} {(now - newest[guest.sid].taken) / HOUR:.1f} h" for guest in guests)
-            yield PreflightAnswer("yes", what, f"{ages}; verified", blocks=False)
-
-
-def _wrong(sid: str, snapshot: PbsSnapshot | None, now: float, max_age: float, owner: str) -> Iterator[str]:
-    """Yield each problem of the guest's newest backup, with its solution."""
-    if snapshot is None:
-        number = GuestId.of(sid).number
-        yield f"{sid} has no backup; add it to a backup job, or start one now: vzdump {number} --storage STORAGE"
-        return
-    if (age := now - snapshot.taken) > max_age:
-        yield (
-            f"{sid}: {age / HOUR:.1f} h old, at most {max_age / HOUR:g} h (backup.max_age); "
-            f"look at the backup job's last task, and whether the job is enabled"
-        )
-    if snapshot.verification == "failed":
-        yield (
-            f"{sid}: its verification failed, so it may be unusable; look at the verify task there, check the "
-            f"server's disks, and back {sid} up anew"
-        )
-    elif snapshot.verification != "ok":
-        yield f"{sid}: never verified; make a verify job there, or verify it now in the server's web interface"
-    if owner and not may_restore(owner, snapshot.owner):
-        yield (
-            f"{sid}: it belongs to {snapshot.owner}, and the cluster uses {owner}, so it can't be restored; "
-            f"change the owner there: Datastore, Content, Change owner"
-        )
-
-
-__all__ = ["ask_backups"]

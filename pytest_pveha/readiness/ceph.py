@@ -8,6 +8,7 @@ whether Ceph would survive it.
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from ipaddress import ip_address, ip_network
 
 from pytest_pveha.handles.ceph import shell
@@ -380,12 +381,19 @@ def failure_domain(inventory: InventoryFile) -> Check:
 
     def ask(observer: Observer) -> Answer:
         maps = ceph_map.read(observer)
+        domains = maps.domains(promised)
+        if not domains and promised == "room":  # CRUSH may call the inventory's rooms datacenters
+            hosts = maps.domains("host")
+            for room, nodes in observer.site.layout.rooms.items():
+                domains[room] = frozenset(osd for node in nodes for osd in hosts.get(node, ()))
+            if set().union(*domains.values()) != set().union(*hosts.values()):
+                domains = {}
         bad, rules = [], []
         for pool in maps.osd_map.pools.values():
             rule = maps.rules.get(pool.rule)
             if rule is None:
                 return cant_tell(f"pool {pool.name}: Ceph doesn't list its rule {pool.rule}")
-            together = _together(maps, pool, promised)
+            together = _together(maps, pool, promised, domains)
             if together:
                 bad.append(f"pool {pool.name} (rule {rule.name}, by {rule.failure_domain}): {together}")
             rules.append(f"{pool.name} by {rule.failure_domain}")
@@ -395,9 +403,8 @@ def failure_domain(inventory: InventoryFile) -> Check:
     return Check.of(DOMAIN, "Ceph failure domain", title, ask)
 
 
-def _together(maps: CephMap, pool: Pool, kind: str) -> str:
+def _together(maps: CephMap, pool: Pool, kind: str, domains: Mapping[str, frozenset[int]]) -> str:
     """Return whose loss alone would stop that pool; empty if no single loss would."""
-    domains = maps.domains(kind)
     if not domains:
         return f"no OSD stands in a {kind}"
     for name, osds in domains.items():

@@ -8,7 +8,6 @@ import pytest
 from cli_kit import ROOT, Done, Shell
 
 DEMO = ROOT / "inventories" / "sim-hyperconverged.yml"
-LIKE = r"Newest backups of tier gold: vm:101: "
 
 
 def check(shell: Shell, defects: str = "", **backup: str) -> Done:
@@ -23,7 +22,7 @@ def check(shell: Shell, defects: str = "", **backup: str) -> Done:
 
 
 def test_a_server_that_is_well_is_told(shell: Shell) -> None:
-    """The server, its datastore, our rights, the cluster's storage, and each tier with the ages."""
+    """The server, its datastore, our rights, and the cluster's storage."""
     done = check(shell)
     assert done.code == 0, done.out
     said = "\n".join(done.starting("OK"))
@@ -32,8 +31,6 @@ def test_a_server_that_is_well_is_told(shell: Shell) -> None:
         r"Datastore main: \d+ of 4000 GiB used",
         r"Our token on datastore main: Datastore\.Audit",
         r"Storage pbs1 of the cluster: backs up to datastore main of \S+, as pve@pbs!cluster",
-        r"Newest backups of tier gold: vm:101 \d\.\d h, vm:103 \d\.\d h, vm:105 \d\.\d h; verified",
-        r"Newest backups of tier silver: vm:102",
     ):
         assert re.search(words, said), said
 
@@ -41,25 +38,23 @@ def test_a_server_that_is_well_is_told(shell: Shell) -> None:
 @pytest.mark.parametrize(
     ("defect", "finding"),
     [
-        (
-            "backup-too-old",
-            LIKE + r"60\.\d h old, at most 26 h \(backup\.max_age\); look at the backup job",
-        ),
-        ("backup-unverified", LIKE + r"never verified; make a verify job there"),
-        ("backup-verification-failed", LIKE + r"its verification failed, .*check the server's disks"),
-        ("backup-owner-wrong", LIKE + r"it belongs to root@pam, and the cluster uses .*Change owner"),
+        ("backup-too-old", r"the newest backup of vm:101 is 60\.\d h old, and the limit is 26 h"),
+        ("backup-verification-failed", "was verified: the newest backup of vm:101 failed its verification"),
+        ("backup-owner-wrong", "vm:101 from the backup server: it belongs to root@pam"),
     ],
 )
 def test_what_is_wrong_with_backups_is_a_line_each(shell: Shell, defect: str, finding: str) -> None:
-    """Each guest's finding by itself, with what to do; other tests are not said to be refused for it."""
+    """Each guest's finding by itself; other tests are not said to be refused for it."""
     done = check(shell, defect)
     assert done.code == 1, done.out
-    red = done.starting("NO")
-    assert len(red) == 6
-    assert re.search(finding, "\n".join(red)), done.out
-    assert re.search(
-        r"NOT READY: 6 of \d+ answers are NO; no test will be refused, but tests that need it", done.lines[-1]
-    )
+    assert sum(bool(re.search(finding, line)) for line in done.starting("NO")) == 1, done.out
+    assert "will be rejected; no test will be refused" in done.lines[-1]
+
+
+def test_backups_that_were_never_verified_are_a_warning(shell: Shell) -> None:
+    done = check(shell, "backup-unverified")
+    assert done.code == 0, done.out
+    assert any("verified" in line for line in done.starting("WARNING"))
 
 
 def test_a_token_that_may_not_look_is_told_what_it_lacks(shell: Shell) -> None:
@@ -74,6 +69,5 @@ def test_a_token_that_may_not_look_is_told_what_it_lacks(shell: Shell) -> None:
 def test_a_guest_without_a_backup_is_told(shell: Shell) -> None:
     """The server itself, where it is a guest of the cluster, is backed up nowhere."""
     done = check(shell, guest="'vm:106'")
-    (red,) = done.starting("NO")
-    assert "Newest backups of tier silver: vm:106 has no backup; add it to a backup job" in red
-    assert "vzdump 106 --storage STORAGE" in red
+    assert done.code == 1
+    assert all("vm:106" in line for line in done.starting("NO"))

@@ -8,12 +8,14 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
+import whole_run
 from plugin_kit import CALM, ROOT, SITE, Bench, Result
 from warm_start import run
 
 from pytest_pveha.inventory import load
 from pytest_pveha.judge.requirements import REQUIREMENTS, is_named
 from pytest_pveha.run.ready_checks import by_test
+from tests.variants.variants import stretched_ceph
 
 FULL = SITE.replace("seed: 1,", "seed: 1, node_memory: 64 GiB, guest_memory: 48 GiB,")
 CAPACITY = "suites/readiness/test_readiness.py::test_site_is_ready[capacity]"
@@ -74,3 +76,11 @@ def test_the_gate_has_the_checks_of_the_statements_tests(bench: Bench, name: str
         layout=SimpleNamespace(rooms={node.room for node in model.nodes.values()}),
     )
     assert {f"suites/{test}" for test, _ in by_test(inventory, cast("Any", site))} == tests
+
+
+def test_rooms_that_crush_calls_datacenters_keep_the_promise() -> None:
+    blocks, simulator = stretched_ceph()
+    with whole_run.place() as here:
+        outcome = whole_run.run(here.inventory(blocks, **simulator), here, "-m", "readiness", "-k", "failure_domain")
+    found = [test["verdict"] for test in outcome.verdict["tests"] if test["id"].endswith("::test_failure_domain")]
+    assert found == ["accepted"], outcome.output

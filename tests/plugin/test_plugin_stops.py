@@ -326,3 +326,19 @@ def test_a_waiver_counts_until_its_last_day(bench: Bench, last_day: str, verdict
     if verdict == "waived":
         assert result.verdict["verdict"] == "accepted (simulated)"
         assert result.test("test_known")["reason"] == "the switch is on order (J. Doe, until 2999-12-31)"
+
+
+def test_no_fault_without_a_supervisor(bench: Bench) -> None:
+    """One that dies at its start leaves the test not proven, and nothing to heal."""
+    bench.file("conftest.py", "from pytest_pveha.healing import supervisor\nsupervisor._MODULE = 'no_such_module'\n")
+    bench.suite(
+        '@pytest.mark.destructive(blast="one node", breaks=("power-cut",))\n'
+        "def test_cut(nodes, faults):\n"
+        '    """A node is cut."""\n'
+        '    with faults.power_cut(nodes["pve1"]):\n'
+        "        pass\n"
+    )
+    result = bench.armed()
+    assert result.test("test_cut")["verdict"] == "not proven", result.text
+    assert "No module named no_such_module" in result.test("test_cut")["reason"]
+    assert ("fault.plan" in result.kinds(), bench.register) == (False, [])
