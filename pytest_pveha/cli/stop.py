@@ -60,5 +60,5 @@ def _ask_elsewhere(inventory: InventoryFile, why: str) -> int:
             say(f"no run is on this site: {holder} has ended but still holds the cluster; type `pveha heal`")
             return NOBODY
         asked = ask_to_stop(site, holder.run, why)
-        say(f"{holder} was asked, on {', '.join(asked)}, to heal and end; it does so within seconds")
+        say(f"{holder} was asked, on {', '.join(asked)}, to heal and end; it begins within seconds")
         return ASKED

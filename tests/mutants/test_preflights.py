@@ -497,6 +497,10 @@ ELSEWHERE = {
     "fault.py:planned": "tests/unit/faults/test_faults.py::test_a_fault_that_nobody_would_find_is_not_made",
     "backup_jobs.py:_refuse": "tests/unit/run/test_backup_jobs.py::test_a_test_that_no_longer_fits_is_refused",
     "permission.py:refuse_late": "tests/unit/run/test_permission.py::test_a_test_must_end_within_the_consents_window",
+    "direct_changes.py:_before": "tests/plugin/test_plugin_direct_changes.py"
+    "::test_a_change_needs_a_destructive_test_and_consent_and_is_undone",
+    "direct_changes.py:_power": "tests/unit/run/test_direct_changes.py::test_a_node_without_a_bmc_is_not_shut_down",
+    "permission.py:allow_change": "tests/unit/run/test_permission.py::test_a_direct_change_needs_a_mark_with_breaks",
     "permission.py:allow": "tests/unit/run/test_permission.py::test_a_storage_is_cut_no_longer_than_was_agreed",
     "permission.py: the test only looks, by its mark readiness": f"{ARMING}::test_each_refusal_of_the_consent",
     "permission.py: this fault takes the quorum away": f"{ARMING}::test_a_fault_about_quorum_needs_a_word_of_its_own",

@@ -13,20 +13,19 @@ from pytest_pveha.observe import ha, nodes
 from pytest_pveha.observe.condition import Condition
 
 
-def test_a_guest_that_holds_a_shutdown_up_is_stopped_after_five_minutes(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Not before: it may still leave. Then the node goes down, and comes back."""
+def test_a_guest_that_holds_a_shutdown_up_is_stopped_after_a_stall(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Not by the mere passing of time: it may still leave. Then the node goes down, and comes back."""
     with site(monkeypatch, shutdown_policy="migrate", defects=["guest-cannot-migrate"]) as observer:
         clock, cluster = observer.site.clock, observer.site.cluster
         node = observer.site.nodes["pve2"]
         fault = CleanReboot("pve2", node.boot_id(clock.deadline(10)))
         fault.inject(observer)
-        clock.sleep(240)
+        clock.sleep(330)
         fault.heal(observer)
         assert system.state(node, clock.deadline(10)) == system.STOPPING
         clock.sleep(30)
         assert cluster.manager(clock.deadline(10)).services["vm:103"].state != "stopped"
-        clock.sleep(60)
-        fault.heal(observer)
+        fault.heal_stalled(observer)
         clock.sleep(150)
         assert cluster.manager(clock.deadline(10)).services["vm:103"].state == "stopped"
         assert node.boot_id(clock.deadline(10)) != fault.boot_id

@@ -7,8 +7,11 @@ from collections.abc import Iterable
 from pathlib import Path
 
 import pytest
+from fake_site import fake_observer
 
+from pytest_pveha.errors import UnsafeTarget
 from pytest_pveha.handles.bmc import Bmc
+from pytest_pveha.handles.cluster import Cluster
 from pytest_pveha.handles.pdu import Pdu
 from pytest_pveha.run.direct_changes import CHANGING
 
@@ -80,3 +83,11 @@ def test_drivers_have_no_other_methods_than_those_known_to_read() -> None:
         *("power_state", "fresh_power_state", "identity", "sel", "access", "boot_override", "after_outage"),
         *("from_a_node", "close", "from_nodes", "state"),
     }
+
+
+def test_a_node_without_a_bmc_is_not_shut_down() -> None:
+    """Nothing could switch it on again. A reboot needs no undo."""
+    undo, observer = CHANGING[Cluster]["go_down"].undo, fake_observer(nodes=["n1"])
+    assert undo(observer, "n1", {"command": "reboot"}) is None
+    with pytest.raises(UnsafeTarget):
+        undo(observer, "n1", {"command": "shutdown"})

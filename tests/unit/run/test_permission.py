@@ -76,6 +76,14 @@ def test_a_storage_is_cut_no_longer_than_was_agreed(monkeypatch: pytest.MonkeyPa
         cut(31.0, agreed)
 
 
+def test_a_direct_change_needs_a_mark_with_breaks(monkeypatch: pytest.MonkeyPatch) -> None:
+    """On a real site the plan must have said what the test breaks, even if the consent grants the change."""
+    monkeypatch.setattr(permission_module, "consent_refusal", lambda inventory, **words: None)
+    permission().allow_change(Declared(breaks=("power-cut",)), "power", "n1")
+    with pytest.raises(UnsafeTarget):
+        permission().allow_change(Declared(), "power", "n1")
+
+
 def test_a_test_must_end_within_the_consents_window() -> None:
     """With its heal: what would take longer isn't begun on a real site."""
     consent = SimpleNamespace(not_after=LiveClock().utc() + timedelta(minutes=20))
