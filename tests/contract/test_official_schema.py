@@ -206,9 +206,10 @@ def test_our_calls_need_what_the_interlock_asks_for(version: str) -> None:
     handles = Path(__file__).parents[2] / "pytest_pveha" / "handles"
     source = "".join(path.read_text(encoding="utf-8") for path in sorted(handles.glob("*.py")))
     changing = re.findall(r"_api\.(post|put|delete)\(", source)
+    # the shutdown of a guest needs the same privilege as its start
     # beside them: a restore, which needs what its request is about (GuestRestored.reach), and the end of a task of ours
     asking = (handles / "agent.py").read_text(encoding="utf-8").count("_api.post(")
-    assert sorted(changing) == ["delete"] * 2 + ["post"] * (7 + asking) + ["put"] * 2
+    assert sorted(changing) == ["delete"] * 2 + ["post"] * (8 + asking) + ["put"] * 2
 
 
 @pytest.mark.skipif(SHELF is None, reason="the official schema does not lie beside this checkout")

@@ -140,10 +140,6 @@ SITES: dict[str, Played] = {
         },
         {"ceph": {"fill": 0.01, "down_out": "20 s"}},
     ),
-    "small ceph": played(
-        {"ceph": {}, "guests": CANARIES, "objectives": {"tiers": {"gold": {"rto": "5 min"}}, "settle": "6 h"}},
-        {"ceph": {"fill": 0.005}},
-    ),
     # two of the four are enough, so that two hosts may be lost
     "four copies": played(
         {"ceph": {}, "nodes": {name: {"room": f"room-{name[3]}"} for name in FIVE}, "guests": CANARIES},

@@ -55,7 +55,7 @@ def test_a_check_in_a_file_of_its_own_is_asked_everywhere(extended: Bench) -> No
     (at,) = (number for number, line in enumerate(lines) if "The door of the server room" in line)
     assert lines[at] == "NO          The door of the server room is shut: it is open. shut it"
     assert "Every node reports the cluster as quorate and complete" in lines[at - 1]
-    assert "The light" not in done.stdout
+    assert "The light" in done.stdout
 
     extended.suite(CALM.format("power"))
     planned = extended.pytest("--inventory", "sim.yml", "--pveha-plan")

@@ -453,7 +453,7 @@ def test_what_to_type_by_hand_is_printed_in_red(dirty: tuple[Bench, Result]) -> 
     declared = SimpleNamespace(path="sim.yml", model=SimpleNamespace(guests=()))
     run = SimpleNamespace(folder=result.folder, declared=declared)
     verdict = judge(read(result.folder / "journal.jsonl"))
-    conclude(cast("Progress", progress), cast("Run", run), verdict, Estimate(), [], None)
+    conclude(cast("Progress", progress), cast("Run", run), verdict, Estimate(), [], None, [])
     red = "\n".join(text for text, is_red in printed if is_red)
     assert "chassis power on" in red
     assert "pveha heal --inventory sim.yml" in red
