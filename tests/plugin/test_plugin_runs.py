@@ -451,7 +451,8 @@ def test_what_to_type_by_hand_is_printed_in_red(dirty: tuple[Bench, Result]) -> 
 
     progress = SimpleNamespace(section=lambda heading: None, line=line, verbose=False)
     declared = SimpleNamespace(path="sim.yml", model=SimpleNamespace(guests=()))
-    run = SimpleNamespace(folder=result.folder, declared=declared)
+    asked = SimpleNamespace(selected=(), draw=None)
+    run = SimpleNamespace(folder=result.folder, declared=declared, asked=asked)
     verdict = judge(read(result.folder / "journal.jsonl"))
     conclude(cast("Progress", progress), cast("Run", run), verdict, Estimate(), [], None, [])
     red = "\n".join(text for text, is_red in printed if is_red)
