@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.errors import AuthRefused, SiteError
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.identity import BMC
@@ -24,5 +24,11 @@ def bmcs_respond(observer: Observer, nodes: Nodes) -> Answer:
     if not bmcs:
         return Answer("not_there", "the inventory names no BMC")
     states = nodes.named(bmcs).tried(lambda node: bmcs[node.name].power_state(observer.site.clock.deadline(BMC)))
-    silent = [bmcs_respond.code(name, str(state)) for name, state in states.items() if isinstance(state, SiteError)]
+    code = bmcs_respond.code
+    silent = [
+        # a refused login is a mistake in our inventory, and says nothing against the site
+        code.unknown(str(state), name) if isinstance(state, AuthRefused) else code(name, str(state))
+        for name, state in states.items()
+        if isinstance(state, SiteError)
+    ]
     return unless([*silent, *without_dead_man(observer, nodes)], yes(f"the BMCs of {', '.join(bmcs)} respond"))

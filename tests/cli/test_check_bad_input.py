@@ -138,7 +138,7 @@ def test_wrong_bmc_password(realish: Realish, tmp_path: Path) -> None:
     described = realish.describe()
     described["nodes"]["pve1"]["bmc"]["password"] = secret(tmp_path, "not-the-word")
     done = realish.check(described, tmp_path)
-    line, _ = refused(done, count=2)  # the readiness check of the BMCs fails, too
+    (line,) = refused(done, count=1)
     assert line.startswith("NO          BMC of pve1: ")
     assert "refused user 'pveha'" in line
     assert "check user, password" in line
