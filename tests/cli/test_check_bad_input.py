@@ -138,7 +138,7 @@ def test_wrong_bmc_password(realish: Realish, tmp_path: Path) -> None:
     described = realish.describe()
     described["nodes"]["pve1"]["bmc"]["password"] = secret(tmp_path, "not-the-word")
     done = realish.check(described, tmp_path)
-    (line,) = refused(done, count=1)
+    (line,) = refused(done)
     assert line.startswith("NO          BMC of pve1: ")
     assert "refused user 'pveha'" in line
     assert "check user, password" in line
