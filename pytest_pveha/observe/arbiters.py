@@ -75,9 +75,8 @@ def agree(one: Nodes, other: Nodes, mons: Nodes) -> Condition:
             return no(saw)
         return yes(saw) if inside and inside <= quorate else no(saw)
 
-    return Condition(
-        "corosync and Ceph go on in one and the same room", ask, limit=limits.after_membership(3 * ha_timers.ROUND)
-    )
+    # Corosync has chosen by now. A longer wait would end after the other room's reset, when its nodes can't tell.
+    return Condition("corosync and Ceph go on in one and the same room", ask, limit=3 * ha_timers.ROUND)
 
 
 @expectation(
