@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from itertools import chain
+from itertools import chain, filterfalse
 
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.objections.codes import Cause, cause_of
@@ -89,7 +89,9 @@ class Knowledge:
         against = [list(self._against(way, stops)) for way in possible]
         asks_faults = test.losses > 1 or not self.running
         own = [self.preflights(test, target) for target in targets if asks_faults and not _all_refused(against)]
-        found = _each_once(chain(*against, *own))
+        if own and all(any(map(_rules_out, findings)) for findings in own):
+            return Decision(skipped=_each_once(filter(_rules_out, chain(*own))))
+        found = _each_once(filterfalse(_rules_out, chain(*against, *own)))
         if _all_refused(against) or _all_refused(own):
             return Decision(tuple(filter(_lasts, found)))
         hit = {""}.union(*(touched(reach, self.scene) for way in possible for reach in way))
@@ -126,6 +128,10 @@ class Knowledge:
 
 def _all_refused(choices: Sequence[Sequence[Finding]]) -> bool:
     return bool(choices) and all(any(map(_lasts, against)) for against in choices)
+
+
+def _rules_out(finding: Finding) -> bool:
+    return finding.verdict == "not applicable"
 
 
 def _lasts(finding: Finding) -> bool:

@@ -10,17 +10,19 @@ from typing import Any
 import pytest
 
 from pytest_pveha.clock import READ
-from pytest_pveha.errors import PreflightRefused, SiteError
+from pytest_pveha.errors import PreflightRefused, RuledOut, SiteError
 from pytest_pveha.faults.catalogue import Faults
 from pytest_pveha.faults.fault import Fault, Reach
 from pytest_pveha.faults.verbs import Broken
 from pytest_pveha.handles import bonds
+from pytest_pveha.handles.guest import Guest
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage_server import Served, served
 from pytest_pveha.judge.endings import REFUSED
 from pytest_pveha.observe.condition import Condition
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.planning.predictions import name_of
+from pytest_pveha.scenario.ruled_out import reason_of
 from pytest_pveha.scenario.site_nodes import SiteNodes
 from pytest_pveha.selection.suite_test import SuiteTest
 from pytest_pveha.terms.finding import Finding, carried_by
@@ -36,8 +38,12 @@ def _on_node(verb: str) -> Maker:
     return lambda faults, node, _: getattr(faults, verb)(faults.run.site.nodes[node])
 
 
+def _guest(faults: Faults, sid: str) -> Guest:
+    return next(guest for guest in faults.run.site.guests if guest.sid == sid)
+
+
 def _restore(faults: Faults, sid: str, _: object, *, live: bool) -> AbstractContextManager[object]:
-    return faults.guest_restored(next(guest for guest in faults.run.site.guests if guest.sid == sid), live=live)
+    return faults.guest_restored(_guest(faults, sid), live=live)
 
 
 def _served(faults: Faults, name: str) -> tuple[Served, SiteNodes]:
@@ -108,6 +114,9 @@ MAKERS: Mapping[str, tuple[Maker, str]] = {
         (_on_node("power_cut"), ""),
     ),
     **dict.fromkeys(("mains-cut", "cord-pulled"), (_on_node("mains_cut"), "")),
+    "kernel-crash": (_on_node("kernel_crash"), ""),
+    **dict.fromkeys(("daemons-frozen", "daemon-killed"), (_on_node("hang"), "")),  # they need the same of a node
+    "bridge-down": (lambda faults, sid, _: faults.bridge_down(_guest(faults, sid)), ""),
 }
 """The name of a test's function, or a kind of fault that needs only a node → how its fault is made, and from which of
 the test's parameters. The first that fits counts. Other faults refuse only for what may change until their turn."""
@@ -166,6 +175,8 @@ class Preflights:
                 if fault.reach.restoring is not None or fault.reach.guests.hung:
                     yield from self._objections(fault.reach)
                 fault.preflight(self._observer)
+        except RuledOut as error:
+            yield reason_of(error)
         except PreflightRefused as refusal:
             yield from carried_by(refusal) or [REFUSED(message=str(refusal))]
         except (SiteError, pytest.skip.Exception):  # the readiness checks, or the test, say why
