@@ -54,9 +54,8 @@ def test_what_the_design_rules_out_is_not_applicable() -> None:
             defects=["kernel-without-netem", "san-queueing-short", str(own)],
         )
         outcome = planned_and_played(inventory, here, " or ".join((*ruled_out, "test_killed and 101")))
-    assert {name: result(outcome, name) for name in ruled_out} == dict.fromkeys(
-        ruled_out, {("not applicable", "ruled-out")}
-    )
+    for name in ruled_out:
+        assert result(outcome, name) == {("not applicable", "ruled-out")}, name
     assert {cell["fault"] for cell in outcome.verdict["coverage"]["cells"] if cell["proven"]} == {"guest-killed"}
     for question in outcome.verdict["requirements"]:
         if any(name in str(question["tests"]) for name in ruled_out):
