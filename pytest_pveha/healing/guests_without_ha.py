@@ -39,7 +39,8 @@ class GuestsWithoutHa:
 
     def __init__(self, observer: Observer, found: Snapshot) -> None:
         self._observer, self._found, self._clock = observer, found, observer.site.clock
-        self._guests = {sid: was for sid, was in without_ha(found).items() if was.node in observer.site.nodes.names}
+        guests = without_ha(found) if observer.site.cluster.proxmox else {}  # only the API starts or stops a guest
+        self._guests = {sid: was for sid, was in guests.items() if was.node in observer.site.nodes.names}
         self.nodes = sorted({was.node for was in self._guests.values()})
         """The nodes that have such guests."""
         self.repairs = Repairs(observer)

@@ -26,7 +26,7 @@ def returned(monkeypatch: pytest.MonkeyPatch, state: str = "running", log: str =
     monkeypatch.setattr(start_all, "_logged", lambda node, *when: start_all._TASK.findall(log))
     monkeypatch.setattr(guests_without_ha, "as_people_left_it", lambda observer, found, now: found)
     started = []
-    cluster = dict(guests_on={"ct:102": "stopped"}, start=lambda sid: started.append(sid) or "UPID")
+    cluster = dict(proxmox=True, guests_on={"ct:102": "stopped"}, start=lambda sid: started.append(sid) or "UPID")
     observer = fake_observer(clock=ManualClock(0), cluster=cluster, nodes=[fake_node("n1")])
     return observer, started, GuestsWithoutHa(observer, FOUND)
 
@@ -64,3 +64,9 @@ def test_a_test_never_measures_our_start(monkeypatch, down, members, starts) -> 
     for clock.seconds in range(0, 60, 5):
         guests.after_return(View(membership("n1"), None, ""))
     assert len(started) == starts
+
+
+def test_a_site_without_proxmox_has_no_node_to_wait_for() -> None:
+    """No node can ever list its guests there, so healing would wait until it calls the site dirty."""
+    observer = fake_observer(clock=ManualClock(0), cluster=dict(proxmox=False), nodes=[fake_node("n1")])
+    assert GuestsWithoutHa(observer, FOUND).nodes == []
