@@ -288,9 +288,13 @@ def lost(site: Site, guests: Guests, victim: Node, request: pytest.FixtureReques
 
 
 @pytest.fixture
-def residents(lost: Guests, victim: Node) -> Guests:
+def residents(site: Site, lost: Guests, victim: Node) -> Guests:
     """The HA guests that run on ``victim`` before it is broken. The test is skipped if there are none."""
     if not lost:
+        manager = site.cluster.manager()
+        # nodes with HA guests are chosen first, so each of them has its turn in another instance of this test
+        if manager.having(site.guests.sids) and not manager.at_work(victim.name):
+            pytest.skip(f"not applicable: {victim.name} runs no HA guest, so HA has nothing to recover from it")
         pytest.skip(f"not proven: no HA guest of the inventory runs on {victim.name}")
     return lost
 

@@ -51,9 +51,9 @@ def test_a_healthy_site_is_accepted(chosen: str, simulator: dict[str, Any], here
 
 @pytest.mark.slow
 def test_an_idle_lrm_proves_nothing(here: whole_run.Place) -> None:
-    """A node without HA guests has no active LRM: not proven, and nothing was broken."""
+    """A node without HA guests has no active LRM: the test doesn't apply to it, and nothing was broken."""
     alone = [{"id": f"vm:{number}", "node": "pve1"} for number in range(101, 107)]
     outcome = whole_run.run(here.inventory(guests=alone, seed=1), here, "-k", "starved", "--pveha-scope=all")
     verdicts = {test["verdict"] for test in outcome.verdict["tests"] if "starved" in test["id"]}
-    assert "not proven" in verdicts
-    assert verdicts <= {"not proven", "accepted"}
+    assert verdicts == {"not applicable", "accepted"}
+    assert outcome.exit_code == 0, outcome.output
