@@ -394,22 +394,28 @@ class Cluster:
         return once(((row.name("name"), row.word("ip")) for row in rows), f"GET {path}")
 
     def manager(self, deadline: Deadline | None = None, at: str | None = None) -> Manager:
-        """Return the HA manager's status."""
+        """Return the HA manager's status, without nodes that were removed from the cluster.
+
+        HA lists those as ``gone`` for an hour, and their requests for ever. An LRM that never wrote a status has at
+        most a mode. A cluster that never had an HA resource has only an empty ``node_status`` (pve-ha-manager 5.2:
+        NodeStatus.pm; Config.pm, read_lrm_status; API2/HA/Status.pm).
+        """
         path = "/cluster/ha/status/manager_status"
         reply = self._api.get(path, deadline=deadline, at=at)
         body = an_object(reply.value, f"GET {path}")
         status = body.part("manager_status")
         states = status.part("node_status")
-        nodes = {name: states.word(name) for name in states.values}
+        nodes = {name: states.word(name) for name in states.values if states.word(name) != "gone"}
+        master = status.word("master_node", "")
         lrms = {
             name: Lrm(row.word("state"), row.word("mode", ""), row.count("timestamp"))
             for name, row in body.part("lrm_status").parts()
-            if row.values  # a new LRM hasn't written its status yet
+            if row.values.keys() - {"mode"} and states.values.get(name) != "gone"
         }
+        requests = status.part("node_request").parts()
         return Manager(
-            master=status.word("master_node", ""),
-            # a cluster that never had an HA resource has no manager, and so no timestamp
-            timestamp=status.count("timestamp") if status.values else 0,
+            master=master,
+            timestamp=status.count("timestamp", None if master or states.values else 0),
             nodes=nodes,
             services={
                 sid: Service(
@@ -424,7 +430,7 @@ class Cluster:
             quorate=body.part("quorum", needed=True).truth("quorate"),
             asked=_asked(reply),
             maintenance=frozenset(
-                [name for name, row in status.part("node_request").parts() if row.truth("maintenance", False)]
+                [name for name, row in requests if name in nodes and row.truth("maintenance", False)]
                 + [name for name, state in nodes.items() if state == "maintenance"]
                 + [name for name, lrm in lrms.items() if lrm.mode == "maintenance"]
             ),

@@ -405,7 +405,7 @@ VARIANTS: Sequence[Variant] = (
     ),
     Variant(
         "rings-that-merge-late",
-        {"guests": [{**guest, "probes": [{"agent": True}]} for guest in guests(*THREE)]},
+        {"guests": [{**guest, "probes": [{"tcp": {"port": 80}}, {"agent": True}]} for guest in guests(*THREE)]},
         {"guests": [], "merge_rounds": 5},
         quick="quorum/test_quorum_loss.py::test_short_loss_of_quorum_resets_nobody",
     ),

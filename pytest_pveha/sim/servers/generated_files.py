@@ -69,7 +69,7 @@ def _written(facts: Facts, path: str) -> str | None:
         pending = facts.world.points.ask("pending_changes", dict[str, str](), guest)
         return _settings(configured(facts, guest)) + (f"\n[PENDING]\n{_settings(pending)}" if pending else "")
     if (match := re.fullmatch(r"/etc/pve/nodes/([^/]+)/lrm_status", path)) and match[1] in facts.world.nodes:
-        status = facts.ha_status["lrm_status"].get(match[1])
+        status = facts.world.pmxcfs.read(facts.node).lrm.get(match[1])
         return None if status is None else json.dumps(status)
     if (text := mounts.content(facts, path)) is not None:
         return text
