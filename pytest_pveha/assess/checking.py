@@ -111,7 +111,9 @@ def _askable(subject: Subject, checked: Checked) -> Iterator[Check]:
     if not subject.declared or any(node.bmc for node in site.nodes):
         for check in (bmcs_respond, outage.after_outage(site.nodes)):
             checked.lacks("bmc" if subject.declared else "inventory", check)
-    if not subject.logins and site.backups is None:  # PVEAuditor doesn't see backups in a storage
+    if site.backups is None and subject.logins:
+        yield backups.covered
+    elif site.backups is None:  # PVEAuditor doesn't see backups in a storage
         for check in checks_about("backups"):
             checked.lacks("ssh", check)
 
@@ -170,9 +172,7 @@ def _without_promises(subject: Subject, check: Check, found: list[Finding]) -> I
     for one in found:
         if one.code == backups.NO_BACKUP.name:  # the check of HA guests warns of that
             continue
-        if one.code == "ha-guests-backed-up" and site.backups is not None:
-            yield replace(one, details=f"none is on storage {site.backups.block.storage}")
-        elif one.code == ceph.DOMAIN.name:
+        if one.code == ceph.DOMAIN.name:
             remedy = "Give the pool a CRUSH rule by host and 3 replicas (`ceph osd pool set POOL crush_rule RULE`)"
             yield replace(one, headline="Ceph would stop serving data if one host fails", remedy=remedy)
         elif one.code == storage.replicas.name:

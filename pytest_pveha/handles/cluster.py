@@ -292,6 +292,8 @@ class BackupJob:
     id: str
     begins: float
     """When it runs next (epoch s)."""
+    storage: str = field(default="", compare=False)
+    """Empty for the nodes' default."""
 
     def __str__(self) -> str:
         return f"{self.id} at {datetime.fromtimestamp(self.begins, UTC):%H:%M} UTC"
@@ -705,7 +707,7 @@ class Cluster:
     def backup_jobs(self, deadline: Deadline | None = None) -> tuple[BackupJob, ...]:
         """Return the backup jobs that are switched on and have a next run (pve-manager, PVE/API2/Backup.pm)."""
         return tuple(
-            BackupJob(row.word("id"), row.number("next-run"))
+            BackupJob(row.word("id"), row.number("next-run"), row.word("storage", ""))
             for row in self._rows("/cluster/backup", deadline)
             if row.truth("enabled", True) and row.values.get("next-run") is not None
         )

@@ -43,7 +43,7 @@ def whole_tier(observer: Observer, name: str, restore_rto: float) -> Tier:
         return start_order((settings or {}).get("startup", "")), GuestId.of(guest.sid).vmid
 
     guests = Guests(sorted((guest for guest in site.guests if guest.tier == name), key=turn))
-    _, newest = newest_backups(observer)
+    newest = newest_backups(observer, rows).newest
     ours = set(guests.sids)
     others = (sid for sid, row in rows.items() if sid not in ours and not row.template)
     return Tier(name, guests, restore_rto, tuple(newest[sid].size if sid in newest else None for sid in others))

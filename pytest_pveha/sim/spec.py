@@ -302,6 +302,8 @@ class BackupSpec:
     """The name of its storage in the cluster."""
     datastore: str = "main"
     namespace: str = ""
+    others: Mapping[str, Sequence[int]] = field(default_factory=dict, kw_only=True)
+    """Further storages, each a namespace of its name, with the guests whose backups are there."""
     files: bool = False
     """Whether the backups are vzdump files in a shared folder instead."""
     encrypted: bool = False

@@ -37,7 +37,7 @@ def storages(call: Call) -> list[dict[str, Any]]:
 def storage(call: Call, storage: str) -> dict[str, Any]:
     """Return one storage's configuration."""
     return (
-        api_backups.configured(call)[0]
+        api_backups.entry(call, storage)
         if api_backups.is_it(call, storage)
         else _configured(call.world, _named(call, storage))
     )
