@@ -10,6 +10,7 @@ from pytest_pveha.errors import Inconclusive, NothingToMeasure
 from pytest_pveha.judge.measured import Comparison, Measured, compare
 from pytest_pveha.judge.records import TestFacts, text
 from pytest_pveha.judge.registry import MEASURES, UNWATCHED
+from pytest_pveha.judge.scene import left_down
 from pytest_pveha.record.kinds import ClaimLine
 from pytest_pveha.terms import figures
 from pytest_pveha.terms.finding import Code, Finding, define, literal
@@ -31,6 +32,13 @@ NOT_WATCHED: Final = define(
     "not-watched",
     "{why}",
     "Describe in the inventory what this needs, if you want it measured",
+    "unknown",
+    verdict="not proven",
+)
+LEFT_DOWN: Final = define(
+    "left-down",
+    "{subject} stayed down until its node was back, as consent.stay_down allows",
+    "If it needs a failover, allow it another node in its HA rules",
     "unknown",
     verdict="not proven",
 )
@@ -76,6 +84,8 @@ def evaluate(test: TestFacts, claim: ClaimLine) -> ClaimVerdict:
     unmeasured = ClaimVerdict(measure, subject, None, claim.unit, op, objective, "not proven")
     if nobody := text(params.get(UNWATCHED)):
         return replace(unmeasured, findings=(NOT_WATCHED(subject, measure=measure, why=nobody),))
+    if subject in left_down(test):
+        return replace(unmeasured, findings=(LEFT_DOWN(subject, measure=measure),))
     definition = MEASURES.get(measure)
     code = Code(measure, "", "") if definition is None else definition.code(measure, op)
     title = (definition and definition.title) or measure.replace("_", " ") or "a claim"

@@ -14,7 +14,7 @@ PACKAGE = Path(__file__).parents[2] / "pytest_pveha"
 EVERYBODY = {"errors", "clock", "passes", "extensions", "whole_files", "site_commands", "linux", "terms"}
 """What every part may import; ``clock`` itself needs errors and passes alone."""
 
-FIELD = {"inventory", "handles", "observe", "record"}
+FIELD = {"inventory", "handles", "failover", "observe", "record"}
 """What acts on a site and remembers it. The wire is reached through handles alone."""
 
 RESULTS = {"judge", "evidence", "report", "history", "comparison"}
@@ -37,7 +37,8 @@ ALLOWED: dict[str, set[str]] = {
     "describe": {"inventory", "wire", "handles"},
     "record": set(),
     "sim_client": {"inventory", "record"},
-    "observe": {"inventory", "handles", "record"},
+    "failover": {"handles"},
+    "observe": {"inventory", "handles", "failover", "record"},
     "readiness": FIELD,
     "faults": FIELD,
     "healing": {*FIELD, "faults", "sim_client"},
@@ -45,7 +46,7 @@ ALLOWED: dict[str, set[str]] = {
     "evidence": {"record"},
     "report": {"record", "judge", "evidence"},
     "history": {"record", "judge", "evidence"},
-    "forecast": {"handles", "observe", "record", "history"},
+    "forecast": {"handles", "failover", "observe", "record", "history"},
     "comparison": {"judge", "history", "report"},
     "overview": {"inventory", "observe", "judge", "report", "history", "comparison"},
     "scenario": {*FIELD, "readiness", "faults", "healing", "judge"},

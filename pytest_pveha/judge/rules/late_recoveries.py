@@ -33,7 +33,8 @@ TIMES_AWAY: Final = ("downtime", "recovery_time", "recovery_in_turn", "time_afte
 def late_recoveries(test: TestFacts) -> Iterator[Breach]:
     """No outage of a guest under HA lasts longer than its RTO, unless the test claims another time for it.
 
-    A claim doesn't cover outages that begin after it and after the last heal, such as on the way home.
+    A claim doesn't cover outages that begin after it and after the last heal, such as on the way home. The consent
+    may let a guest stay down during a fault.
     """
     scene.nodes(test)
     limits = {sid: guest.rto for sid, guest in test.scene.guests.items() if guest.ha and guest.rto}
@@ -49,6 +50,8 @@ def late_recoveries(test: TestFacts) -> Iterator[Breach]:
         away = [outage for probe in timing_probes(test, sid) for outage in silences(test, probe)]
         away = [outage for outage in away if outage.end[1] > begin]
         away = [outage for outage in away if outage.begin[0] and not touches(outage.possibly, stopped)]
+        healed = [fault.healed_at or NEVER for fault in test.faults if sid in fault.left_down]
+        away = [outage for outage in away if outage.begin[0] > max(healed, default=0)]
         away = [outage for outage in away if sid not in claimed or outage.begin[0] > later]
         if not away:
             continue

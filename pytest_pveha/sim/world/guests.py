@@ -102,9 +102,13 @@ class GuestActs:
         return self._world.points.ask("start_error", "", guest, node) or None
 
     def _has_memory(self, node: Node, guest: Guest) -> bool:
-        """Return whether the node has enough memory for the guest beside those that run there."""
-        used = sum(other.spec.memory_bytes for other in self._world.guests.values() if node.name in other.processes)
-        return used + guest.spec.memory_bytes <= self._world.points.ask("node_memory", node.spec.memory_bytes, node)
+        """Return whether the node has enough memory for the VM beside what its guests use.
+
+        Linux overcommits, and refuses only an allocation of more than all its memory (mm/overcommit-accounting.rst).
+        """
+        used = sum(other.spec.uses for other in self._world.guests.values() if node.name in other.processes)
+        total: int = self._world.points.ask("node_memory", node.spec.memory_bytes, node)
+        return max(used + guest.spec.uses, guest.spec.memory_bytes) <= total
 
     def run(self, guest: Guest, node: Node) -> GuestProcess:
         """Start the guest's process on the node without any check."""
