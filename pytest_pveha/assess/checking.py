@@ -15,7 +15,7 @@ from pytest_pveha.handles.migration import known_by_file, refusals
 from pytest_pveha.handles.node import Node
 from pytest_pveha.inventory.rooms import room_count
 from pytest_pveha.observe.condition import ask
-from pytest_pveha.readiness import backups, ceph, migration, organisation, outage, quiet, storage
+from pytest_pveha.readiness import backups, ceph, migration, organisation, outage, quiet, storage, storage_paths
 from pytest_pveha.readiness.bmcs import bmcs_respond
 from pytest_pveha.readiness.check import PARTS, Check, CheckResult
 from pytest_pveha.readiness.checks import checks_about
@@ -89,6 +89,9 @@ def _askable(subject: Subject, checked: Checked) -> Iterator[Check]:
     site, inventory = subject.site, subject.inventory
     managed = bool(site.cluster.wanted())
     parts = [part for part, there in PARTS.items() if there(site) and (part != "rooms" or room_count(inventory) == 2)]
+    with suppress(SiteError):  # the checks of storages report that
+        if "storage paths" not in parts and storage_paths.candidates(site):
+            parts.append("storage paths")
     for check in (check for part in parts for check in checks_about(part)):
         if check is bmcs_respond or (check.name in OF_THE_MANAGER and not managed):
             continue

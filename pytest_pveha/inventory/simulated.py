@@ -239,6 +239,8 @@ class Simulator(Block):
     """Replication jobs."""
     bonds: dict[Interface, SimulatedBond] = Field(default_factory=dict)
     """Network bonds on every node."""
+    vxlan_vnets: tuple[Interface, ...] = ()
+    """VNets of an SDN zone of type VXLAN. No guest uses them."""
     migration_bandwidth: Size = 1000 * 2**20
     """Speed of each migration, per second. A lower one shows as the datacenter's ``bwlimit``."""
     pdus: bool = False
@@ -317,6 +319,7 @@ def simulator_spec(inventory: Inventory, folder: Path = Path()) -> dict[str, Any
         "token_coefficient": simulator.token_coefficient,
         "merge_rounds": simulator.merge_rounds,
         "links": simulator.links,
+        "vxlan_vnets": list(simulator.vxlan_vnets),
         "removed_nodes": [name for name in simulator.removed_nodes if name not in names],
         "two_node": simulator.two_node,
         "way_through": simulator.way_through or "",

@@ -262,6 +262,12 @@ class StorageSpec:
     """san: whether they are Fibre Channel, not iSCSI."""
     no_path_retry: int | None = 24
     """san: the checks for which multipath queues without a path; None: for ever."""
+    standby: bool = False
+    """san: whether the paths with odd numbers lead to a standby controller."""
+    nvme: bool = False
+    """san: whether it is one NVMe namespace, without SCSI disks and multipathd."""
+    plugin: str = ""
+    """san: its type in storage.cfg, if that isn't LVM."""
 
     def __post_init__(self) -> None:
         _known(f"storage {self.name}: kind", self.kind, STORAGE_KINDS)
@@ -412,6 +418,8 @@ class SiteSpec:
     services: tuple[ServiceSpec, ...] = ()
     removed_nodes: tuple[str, ...] = ()
     """Nodes that were removed from the cluster just before the site begins."""
+    vxlan_vnets: tuple[str, ...] = ()
+    """Bridges of SDN on VXLAN tunnels."""
 
     def __post_init__(self) -> None:
         names = [node.name for node in self.nodes]
@@ -532,7 +540,7 @@ class SiteSpec:
             plain["ceph"] = _build(CephSpec, ceph | {"pools": pools, "complaints": tuple(ceph.get("complaints", ()))})
         if plain.get("operator") is not None:
             plain["operator"] = _build(OperatorSpec, plain["operator"])
-        for key in ("defects", "token_lacks", "removed_nodes"):
+        for key in ("defects", "token_lacks", "removed_nodes", "vxlan_vnets"):
             plain[key] = tuple(plain.get(key, ()))
         plain["token_acl"] = tuple((path, tuple(held)) for path, held in plain.get("token_acl", ()))
         return _build(cls, plain)

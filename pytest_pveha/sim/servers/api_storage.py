@@ -68,7 +68,7 @@ def _configured(world: World, storage: Storage) -> dict[str, Any]:
                 "target": f"iqn.2003-01.example:{storage.name}",
             }
         case "san":
-            known |= {"vgname": storage.name}
+            known |= {"type": storage.spec.plugin} if storage.spec.plugin else {"vgname": storage.name}
         case "rbd":
             known |= {"pool": storage.name, "krbd": 0}
         case "cephfs":
