@@ -30,9 +30,9 @@ OF_DECLARATIONS = frozenset({"nodes-named", "answering", "homes", "power-control
 OF_THE_MANAGER = frozenset({"master", "lrms", "armed"})
 """Checks that don't apply to a cluster without HA resources, whose manager rightly sleeps."""
 
-GUESSED = frozenset({"backups-recent", "backups-whole", "clocks", quiet.FIRED.name})
-"""Codes that fail a site only by its inventory: it may want weekly backups or leave a disk out of them, the clock of
-this machine may be the wrong one, and somebody may have tested the watchdog."""
+GUESSED = frozenset({"clocks", quiet.FIRED.name})
+"""Codes that fail a site only by its inventory: the clock of this machine may be the wrong one, and somebody may have
+tested the watchdog."""
 
 GRAVE = frozenset(
     {"corosync-one-link", "corosync-one-switch", "corosync-one-nic", "membership-too-slow", "capacity-tight", "no-bond"}

@@ -126,6 +126,18 @@ def _placed(state: State, loss: Loss, sid: str, place: Place, allowed: frozenset
     return outcome
 
 
+def suitable(state: State, sid: str) -> frozenset[str]:
+    """Return the nodes to which a test may migrate an HA guest, as far as its rivals and its needs go.
+
+    The nodes that get it after one failure count even if they lack something: that is for the test to find.
+    """
+    ha, home = state.ha, state.ha.services[sid].node
+    taken = {state.running.get(rival) for rival in ha.rivals.get(sid, ())}
+    first = options(ha, [home]).get(sid, frozenset())
+    others = [node for node in ha.nodes if node not in {*taken, *first, home}]
+    return first | {node for node in others if not (_obstacle(state, sid, home, node) or state.lacks(sid, node))}
+
+
 def _obstacle(state: State, sid: str, home: str, node: str) -> str:
     if (hardware := state.hardware(sid)) is not None:
         return next(obstacles(hardware, home, node, state.storages(), lambda: state.replicas(sid)), "")

@@ -25,6 +25,7 @@ NO_BACKUP = define(
     "no-backup",
     "{subject} has no backup",
     "Add it to a backup job (Datacenter, Backup), and run that job once",
+    "warning",
 )
 DAMAGED = define(
     "backup-damaged",
@@ -65,6 +66,7 @@ def protected(observer: Observer) -> list[Guest]:
     "Look for failed or missing runs of the guest's backup job (Datacenter, Backup), then run the job",
     short="Recent backups",
     headline="the newest backup of {subject} is {hours:.1f} h old, and the limit is {limit:duration}",
+    level="warning",
     about="backups",
 )
 def _recent(observer: Observer) -> Answer:
@@ -94,6 +96,7 @@ def _recent(observer: Observer) -> Answer:
     "Set `backup=1` on the disk (a container's mount points are left out by default)",
     short="Complete backups",
     headline="the backups of {subject} leave out a disk",
+    level="warning",
     about="backups",
 )
 def _whole(observer: Observer) -> Answer:
