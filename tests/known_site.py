@@ -26,7 +26,8 @@ QUIET: Mapping[str, Any] = {
     "replicas": {}, "permitted": frozenset(), "never_touch": frozenset(), "tasks": (), "unsettled": {}, "clocks": {},
     "controller_guest": None, "api_answered": frozenset(), "ssh_answered": frozenset(), "seen_from": {},
     "addresses": {}, "privileges": {}, "source": None, "watchdog_clients": {}, "reach": Reach(frozenset()),
-    "stay_down": frozenset(), "safe": {}, "shutdown_policy": "conditional", "rules": {},
+    "stay_down": frozenset(), "safe": {}, "checked": frozenset(), "shutdown_policy": "conditional", "rules": {},
+    "configured": {},
     "storage_health": {}, "unfit": (),
 }  # fmt: skip
 """What a survey finds where a test says nothing else: nothing."""
@@ -38,6 +39,7 @@ class KnownSite(SiteSurvey):
     Args:
         candidates: guest → the nodes of its strict rule.
         rules: further HA rules.
+        configured: guest → its settings.
         ceph: what Ceph says of any loss; None: there is none.
         ceph_by_side: what it says of the loss of these nodes alone.
     """
@@ -75,7 +77,7 @@ class KnownSite(SiteSurvey):
         return SimpleNamespace(ha=ha, state=state, online=self.online, read_hardware=lambda sids: {})
 
     def _hardware(self, sid: str) -> Hardware:
-        return hardware({"scsi0": "zfs:disk"} if sid in self.replicas else {})
+        return hardware({"scsi0": "zfs:disk"} if sid in self.replicas else self.configured.get(sid, {}))
 
     def ceph_without(self, reach: Reach) -> CephState | None:
         return self.ceph_by_side.get(reach.nodes, self.ceph)

@@ -240,6 +240,13 @@ def test_a_loss_that_takes_a_guest_beyond_its_suitable_nodes_is_ruled_out() -> N
         interlock(lambda reach: replace(HEALTHY, safe={"vm:101": frozenset({"n1", "n2"})}), ONE)
 
 
+def test_a_guest_that_cannot_start_protects_its_node_if_the_gate_did_not_judge_it() -> None:
+    """No consent accepts it, because it would end in state error."""
+    tied = replace(HEALTHY, configured={"vm:102": {"hostpci0": "3b:00.0"}}, stay_down=frozenset({"vm:102"}))
+    assert Wanted("guest-cannot-start", "vm:102").among(objections(tied, ONE))
+    assert objections(replace(tied, checked=frozenset({"vm:102"})), ONE) == []
+
+
 def test_with_sides_every_way_it_may_go_is_asked() -> None:
     """Where the cluster decides, what is lost is each side with what is lost already."""
     whole = Reach(frozenset({"n1", "n2"}), sides=(frozenset({"n1"}), frozenset({"n2"}))).beside(

@@ -55,6 +55,11 @@ class GuestSurvey(Survey):
         return self.terms.stay_down
 
     @cached_property
+    def checked(self) -> frozenset[str]:
+        """The guests whose disks and devices the gate judges, at the site's levels."""
+        return frozenset(self.site.guests.sids)
+
+    @cached_property
     def safe(self) -> Mapping[str, frozenset[str]]:
         """Guest → the only nodes on which the gate found it to work."""
         return self.terms.safe
@@ -191,9 +196,7 @@ def takeover(survey: GuestSurvey, reach: Reach) -> Objections:
             yield RULED_OUT(why=f"{sid} is only built for one failure, and may not work on {', '.join(unsafe)}")
         elif one.fate == "no-memory":
             yield NO_MEMORY(sid, one.why, node=one.home)
-        elif (
-            one.fate == "cannot-start" and not _bare(survey, one) and all(told.subject != sid for told in survey.unfit)
-        ):
+        elif one.fate == "cannot-start" and sid not in survey.checked and not _bare(survey, one):
             yield CANNOT_START(sid, one.why, node=one.home)
 
 
