@@ -156,6 +156,8 @@ def _sorted_in(subject: Subject, check: Check, checked: Checked) -> list[Finding
     if denied:
         checked.lacks("ssh", check)
         seen = [one.at("warning") for one in seen]  # what it couldn't see might have excused this
+    elif unknown and subject.declared and check is backups.covered and subject.site.backups is None:
+        checked.lacks("inventory", check)  # its token needn't see backups
     elif unknown:
         checked.may_hide_failure |= any(one.counts for one in unknown)
         for why in dict.fromkeys(one.details if not answer.findings else one.text for one in unknown):

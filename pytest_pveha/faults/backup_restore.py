@@ -23,6 +23,7 @@ from pytest_pveha.handles.storages import HOLDS_GUESTS
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.inventory.storage import Restore
 from pytest_pveha.observe.answer import Answer, no, yes
+from pytest_pveha.observe.backups import backups_with
 from pytest_pveha.observe.copies import Original, RestoredCopy, age, original
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.kinds import BackupLine, Note
@@ -314,10 +315,11 @@ def chosen(observer: Observer, guest: Guest) -> Choice:
         raise PreflightRefused("the inventory has no block backup.restore, so nothing is restored")
     try:
         before = original(observer, guest)
-        source = node_with_newest(site, site.backups, guest.sid, before.node)
-        backup = _newest(observer, site.backups, guest, source)
-        node = (terms.node or _roomiest(observer)) if site.backups.shared() else source
-        contents = _contents(observer, site.backups, backup, node)
+        backups = backups_with(site, guest.sid)
+        source = node_with_newest(site, backups, guest.sid, before.node)
+        backup = _newest(observer, backups, guest, source)
+        node = (terms.node or _roomiest(observer)) if backups.shared() else source
+        contents = _contents(observer, backups, backup, node)
         number = _vacant(observer, site.backups, terms, node)
     except SiteError as error:
         raise PreflightRefused(f"what would be restored cannot be told, so nothing was made: {error}") from error

@@ -150,7 +150,7 @@ class Backup(Block):
 
     storage: StorageId
     """The Proxmox VE storage with the backups: of type `pbs`, or one with vzdump files. For a guest without a
-    recent backup there, those on other storages count."""
+    recent backup there, those on other storages count and are restored."""
     tiers: tuple[Slug, ...] = ()
     """Tiers that need backups. Default: all."""
     max_age: PositiveDuration = MAX_AGE

@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
-from dataclasses import dataclass, field
-from functools import partial
 from ipaddress import ip_address
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.backups import Backup, Backups, unseen
+from pytest_pveha.handles.backups import Backups
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.handles.pbs import AUDIT, may_restore
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, unless, wrong, yes
+from pytest_pveha.observe.backups import Listed, listed_on, newest_backups
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Check, by_subject, check
 from pytest_pveha.terms.finding import Finding, define
@@ -70,7 +68,7 @@ def protected(observer: Observer) -> list[Guest]:
     about="backups",
 )
 def _recent(observer: Observer) -> Answer:
-    seen = newest_backups(observer)
+    seen = _of_protected(observer)
     newest, now, limit = seen.newest, observer.site.clock.now().utc / SECOND, _own(observer).block.max_age
     old = [
         _recent.code(guest.sid, hours=round(age / HOUR, 1), limit=limit)
@@ -127,7 +125,7 @@ def _whole(observer: Observer) -> Answer:
     about="backups",
 )
 def _verified(observer: Observer) -> Answer:
-    seen = newest_backups(observer)
+    seen = _of_protected(observer)
     mine = [seen.newest[guest.sid] for guest in protected(observer) if guest.sid in seen.newest]
     found = [found for backup in mine if not backup.is_file for found in _verification(backup.sid, backup.verification)]
     if found:
@@ -157,7 +155,7 @@ def _verification(sid: str, state: str | None) -> list[Finding]:
     about="backups",
 )
 def _key(observer: Observer) -> Answer:
-    site, seen = observer.site, newest_backups(observer)
+    site, seen = observer.site, _of_protected(observer)
     if not (encrypted := sorted({backup.storage for backup in seen.newest.values() if backup.key})):
         if hidden := _hidden(observer, seen):
             return cant_tell(hidden)
@@ -186,7 +184,7 @@ def covered(observer: Observer) -> Answer:
     """Every guest that HA manages, in the inventory or not, has a backup. This needs no block ``backup``."""
     if not (managed := sorted(observer.site.cluster.wanted())):
         return not_there()
-    absent, hidden = newest_backups(observer, managed).missing(managed)
+    absent, hidden = newest_backups(observer.site, managed).missing(managed)
     good = yes(f"{len(managed)} HA guests, each backed up")
     return unless(
         (covered.code(sid, "no storage of the cluster has one") for sid in absent),
@@ -247,73 +245,14 @@ def _neighbour(observer: Observer, node: str, server: str) -> set[str]:
     return {words[at + 1].lower() for at, word in enumerate(words[:-1]) if word == "lladdr"}
 
 
-@dataclass(slots=True)
-class Listed:
-    """The backups on the storages that were read."""
-
-    newest: dict[str, Backup] = field(default_factory=dict)
-    """By guest."""
-    storages: list[Backups] = field(default_factory=list)
-    """Those on which our token's lack of rights may hide a backup."""
-    unread: list[str] = field(default_factory=list)
-    """Why other storages gave no list."""
-
-    def hiding(self, sids: Collection[str]) -> str:
-        """Return why these guests may have backups that aren't listed; empty if they have none."""
-        hidden = (backups.hidden(sids) for backups in self.storages)
-        return "; ".join([*map(unseen, filter(None, hidden)), *self.unread]) if sids else ""
-
-    def missing(self, sids: Iterable[str]) -> tuple[list[str], str]:
-        """Return which of these guests surely have no backup, and why that can't be told of others."""
-        unlisted = [sid for sid in sids if sid not in self.newest]
-        why = self.hiding(unlisted)
-        return [sid for sid in unlisted if not why or not self.hiding([sid])], why
-
-
-def newest_backups(observer: Observer, sids: Iterable[str] | None = None) -> Listed:
-    """Return each guest's newest backup on the inventory's storage, or on any if it has no recent one there.
-
-    Args:
-        sids: the guests for which the other storages are read; by default the protected ones.
-    """
-    site, own = observer.site, observer.site.backups
-    seen = Listed() if own is None else _listed_on(observer, own)
-    oldest = site.clock.now().utc / SECOND - (0 if own is None else own.block.max_age)
-    settled = {sid for sid, backup in seen.newest.items() if backup.taken >= oldest}
-    if settled.issuperset((guest.sid for guest in protected(observer)) if sids is None else sids):
-        return seen
-    for name, storage in sorted(site.storages.defined().items()):
-        if not storage.takes_backups or (own is not None and name == own.block.storage):
-            continue
-        try:
-            found = site.storages.backups_on(storage, site.nodes.names, partial(site.clock.deadline, READ))
-        except SiteError as error:
-            seen.unread.append(f"storage {name} doesn't list its backups: {error}")
-            continue
-        # every node has a folder for backups, which few sites use and few tokens may read
-        if own is None or storage.shared or any(job.storage == name for job in site.cluster.backup_jobs()):
-            seen.storages.append(site.storages.backups(name))
-        for backup in found:
-            if backup.sid not in settled and backup.taken >= seen.newest.get(backup.sid, backup).taken:
-                seen.newest[backup.sid] = backup
-    return seen
+def _of_protected(observer: Observer) -> Listed:
+    return newest_backups(observer.site, (guest.sid for guest in protected(observer)))
 
 
 def _own(observer: Observer) -> Backups:
     if observer.site.backups is None:
         raise SiteError("the inventory has no block backup")
     return observer.site.backups
-
-
-def _listed_on(observer: Observer, backups: Backups) -> Listed:
-    """Return the backups on that storage alone."""
-    site, name = observer.site, backups.block.storage
-    if (storage := site.storages.defined().get(name)) is None or storage.disabled:
-        raise SiteError(
-            f"the cluster lists no enabled storage {name}; is backup.storage right, and may our token see it?"
-        )
-    found = site.storages.backups_on(storage, site.nodes.names, partial(site.clock.deadline, READ))
-    return Listed({backup.sid: backup for backup in reversed(found)}, [backups])
 
 
 def _hidden(observer: Observer, seen: Listed) -> str:
@@ -338,10 +277,10 @@ def server_agrees(observer: Observer) -> Answer:
     if AUDIT not in site.pbs.rights():
         return cant_tell(f"our token has no {AUDIT} there, so the server lists only the token's own backups")
     backups = _own(observer)
-    newest = _listed_on(observer, backups).newest
+    newest = listed_on(site, backups).newest
     owner = backups.storage().get("username", "")
     there = {(copy.sid, copy.taken): copy for copy in site.pbs.snapshots()}
-    absent, hidden = newest_backups(observer).missing(guest.sid for guest in protected(observer))
+    absent, hidden = _of_protected(observer).missing(guest.sid for guest in protected(observer))
     found = [NO_BACKUP(sid) for sid in absent]
     for guest in protected(observer):
         if (mine := newest.get(guest.sid)) is None:
@@ -362,7 +301,7 @@ def verified(guest: Guest) -> Check:
     """Return the check that this guest's newest backup was verified."""
 
     def ask(observer: Observer) -> Answer:
-        seen = newest_backups(observer, [guest.sid])
+        seen = newest_backups(observer.site, [guest.sid])
         if guest.sid not in (newest := seen.newest):
             hidden = seen.hiding([guest.sid])
             return cant_tell(hidden) if hidden else wrong(NO_BACKUP(guest.sid))

@@ -43,7 +43,8 @@ def capacity(observer: Observer) -> Answer:
     cluster, nodes = ClusterState(observer.site), observer.site.nodes.names
     if silent := [name for name in nodes if name not in cluster.loads]:
         return cant_tell(f"the API doesn't report the memory of {', '.join(silent)}")
-    if unsized := [sid for sid, row in cluster.guests.items() if row.status != "stopped" and not row.memory]:
+    here = [row for row in cluster.guests.values() if row.node in nodes]  # a removed node leaves its guests' files
+    if unsized := [row.sid for row in here if row.status != "stopped" and not row.memory]:
         return cant_tell(f"the API doesn't report the memory of {', '.join(unsized)}")
     losses = [Loss(frozenset({name})) for name in sorted(nodes)] if len(nodes) > 1 else []
     findings = [found for loss in losses for one in cluster.failover(loss).values() for found in _findings(one)]
