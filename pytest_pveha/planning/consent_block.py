@@ -55,6 +55,8 @@ def consent_block(
         yield "  # bystanders: not known without a connection to the site"
     elif beside - never:
         yield f"  bystanders: {_list(sorted(beside - never))}"
+    if waiting := scene.stay_down.union(given.stay_down if given else ()) - never:
+        yield f"  stay_down: {_list(sorted(waiting))}  # HA's rules leave them no other node"
     if given is None:
         return
     if never:

@@ -89,8 +89,9 @@ class Knowledge:
         against = [list(self._against(way, stops)) for way in possible]
         asks_faults = test.losses > 1 or not self.running
         own = [self.preflights(test, target) for target in targets if asks_faults and not _all_refused(against)]
-        if own and all(any(map(_rules_out, findings)) for findings in own):
-            return Decision(skipped=_each_once(filter(_rules_out, chain(*own))))
+        for choices in (against, own):
+            if choices and all(any(map(_rules_out, findings)) for findings in choices):
+                return Decision(skipped=_each_once(filter(_rules_out, chain(*choices))))
         found = _each_once(filterfalse(_rules_out, chain(*against, *own)))
         if _all_refused(against) or _all_refused(own):
             return Decision(tuple(filter(_lasts, found)))

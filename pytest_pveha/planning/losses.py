@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from pytest_pveha.faults.safety.dry_run import DryRun
 from pytest_pveha.faults.safety.objections.guests import NO_NODE
@@ -11,9 +12,10 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.condition import ask
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.planning.answer import PreflightAnswer
-from pytest_pveha.readiness.capacity import capacity
-from pytest_pveha.run.gate import site_terms
+from pytest_pveha.readiness.capacity import NO_FAILOVER, capacity
+from pytest_pveha.run.gate import Gate, site_terms
 from pytest_pveha.run.interlock_check import node_losses
+from pytest_pveha.run.plan import PlanScene
 from pytest_pveha.terms.finding import Finding
 
 WHAT = "The interlock lets a test break something now"
@@ -36,7 +38,10 @@ def ask_losses(inventory: InventoryFile, observer: Observer) -> Iterator[Preflig
         yield PreflightAnswer("yes", WHAT, ", ".join(reaches))
 
 
-def failover_warnings(inventory: InventoryFile, observer: Observer) -> list[Finding]:
-    """Return the warnings about guests that stay down with their node, or overcommit their new one."""
-    found = inventory.levels.of(ask(capacity.ask, observer).findings)
-    return [finding for finding in found if not finding.counts]
+def with_failovers(
+    scene: PlanScene, gate: Gate, inventory: InventoryFile, observer: Observer
+) -> tuple[PlanScene, Gate]:
+    """Add the guests that stay down with their node, and the warnings about them and about overcommitted memory."""
+    warnings = [one for one in inventory.levels.of(ask(capacity.ask, observer).findings) if not one.counts]
+    waiting = frozenset(one.subject for one in warnings if one.code == NO_FAILOVER.name)
+    return replace(scene, stay_down=waiting), replace(gate, warnings=(*gate.warnings, *warnings))

@@ -26,6 +26,7 @@ from pytest_pveha.planning.answer import PreflightAnswer
 from pytest_pveha.planning.consent_block import consent_block
 from pytest_pveha.planning.decision import Decision, Knowledge
 from pytest_pveha.planning.documents import ask_papers
+from pytest_pveha.planning.losses import with_failovers
 from pytest_pveha.planning.onboot import changed_by_a_boot
 from pytest_pveha.planning.other_runs import ask_others
 from pytest_pveha.planning.pace import Pace, read_pace
@@ -436,7 +437,7 @@ class Preview:
                 notices = [*self._jobs(observer), *(changed_by_a_boot(site) if _may_boot(document) else ())]
                 answers = [ask_others(inventory, site), *ask_rights(inventory, observer)]
                 troubles = [answer for answer in answers if answer.verdict in ("no", "cant_tell")]
-                gate = Gate.of(blocking_checks(observer), inventory)
+                scene, gate = with_failovers(scene, Gate.of(blocking_checks(observer), inventory), inventory, observer)
                 troubles += [answer for answer in ask_configuration(inventory, observer) if answer.rejects]
                 known = _learn(inventory, asked.history, observer, with_ceph(scene, observer, tests), gate)
                 decisions, pace = _decide(known, document, tests), read_pace(site)

@@ -90,6 +90,8 @@ class PlanScene:
     """How many HA guests of the inventory each node runs."""
     spares_two: bool = True
     """False if Ceph is known to stop without two hosts."""
+    stay_down: frozenset[str] = frozenset()
+    """The HA guests whose rules leave them no other node."""
 
 
 def proves(kind: str) -> tuple[str, str]:
