@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import PreflightRefused, ProtocolError, SiteError
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, Reach, Restoring, Undo
+from pytest_pveha.faults.refusals import reason, refusal
 from pytest_pveha.faults.restore_allowed import not_restorable
 from pytest_pveha.faults.safety.objections.ourselves import AGENT_ASKED, AGENT_USED
 from pytest_pveha.faults.verbs import Faults, FaultScenario, verb
@@ -29,6 +30,12 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.kinds import BackupLine, Note
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.tasks import REMOVALS
+
+NO_BACKUP = reason(
+    "restore-no-backup",
+    "there is no backup of {subject} on {storage}; nothing can be restored",
+    "Add the guest to a backup job, and let that run",
+)
 
 EARLIER = 5
 """Seconds before the plan from which on tasks count as the fault's own, because clocks differ."""
@@ -425,11 +432,19 @@ def node_with_newest(site: Site, backups: Backups, sid: str, first: str) -> str:
     return max(names, key=lambda name: taken[name], default=first)
 
 
+def newest_backup(backups: Backups, sid: str, node: str) -> Backup:
+    """Return the guest's newest backup that the node sees.
+
+    Raises:
+        PreflightRefused: it has none.
+    """
+    if found := backups.of(sid, node):
+        return found[0]
+    raise refusal(NO_BACKUP(sid, storage=backups.block.storage))
+
+
 def _newest(observer: Observer, backups: Backups, guest: Guest, node: str) -> Backup:
-    backups_of_guest = backups.of(guest.sid, node)
-    if not backups_of_guest:
-        raise PreflightRefused(f"there is no backup of {guest.sid} on {backups.block.storage}; nothing can be restored")
-    newest = backups_of_guest[0]
+    newest = newest_backup(backups, guest.sid, node)
     least, most = age(observer, newest)
     line = BackupLine(guest.sid, newest.volume, newest.taken, least, most, newest.size, newest.verification)
     line.write_to(observer.write)

@@ -7,7 +7,7 @@ from typing import NoReturn
 import pytest
 
 from pytest_pveha.errors import RuledOut
-from pytest_pveha.terms.finding import Finding, carried_by, carrying
+from pytest_pveha.terms.finding import Finding, carried_by, carrying, in_words
 from pytest_pveha.terms.left_out import RULED_OUT
 
 
@@ -23,4 +23,10 @@ def reason_of(error: RuledOut) -> Finding:
 
 def as_skip(error: RuledOut) -> BaseException:
     """Return the skip that ends the test of that fault."""
-    return carrying(pytest.skip.Exception(f"not applicable: {error}"), reason_of(error))
+    return skip_for(reason_of(error))
+
+
+def skip_for(*reasons: Finding) -> BaseException:
+    """Return the skip that ends a test for the worst of these reasons: not proven, or not applicable."""
+    worst = [why for why in reasons if why.verdict != RULED_OUT.verdict] or reasons
+    return carrying(pytest.skip.Exception(f"{worst[0].verdict}: {in_words(worst)}"), *worst)

@@ -48,6 +48,20 @@ class SiteGuests(Guests):
             pytest.skip(f"not proven: no HA guest of the inventory runs on {', '.join(nodes.names)}")
         return guests
 
+    def placed_on(self, node: Node) -> Guests:
+        """Return the guests that HA has on this node now; maybe none."""
+        services = self._services
+        return Guests(guest for guest in self if guest.sid in services and services[guest.sid].node == node.name)
+
+    def residents_of(self, node: Node) -> Guests:
+        """Return the same; skip the test if there are none. It doesn't apply to an idle node beside busy ones."""
+        if guests := self.placed_on(node):
+            return guests
+        manager = self._site.cluster.manager()
+        if manager.having(self.sids) and not manager.at_work(node.name):
+            pytest.skip(f"not applicable: {node.name} runs no HA guest, so HA has nothing to recover from it")
+        pytest.skip(f"not proven: no HA guest of the inventory runs on {node.name}")
+
     def off(self, nodes: Nodes | Node, *, at_least: int = 1) -> Guests:
         """Return the guests that run on other nodes now; skip the test if there are fewer than ``at_least``."""
         nodes, services = _several(nodes), self._services
