@@ -22,7 +22,7 @@ from pytest_pveha.selection.hazards import Result, hazards
 from pytest_pveha.selection.order import restore_unproven
 from pytest_pveha.selection.suite_test import SuiteTest
 from pytest_pveha.terms.finding import Finding, define
-from pytest_pveha.terms.left_out import HAD_THEIR_TURN, NODE_NOT_GRANTED
+from pytest_pveha.terms.left_out import NODE_NOT_GRANTED, NOT_APPLICABLE
 
 GUESTS_NOT_GRANTED = define(
     "guests-not-granted",
@@ -143,7 +143,7 @@ class Knowledge:
         if place_of(test.role) > 1 and (why := found or self._ungranted(target)):
             others = self.inventory.model.nodes
             if any(not (test.barred_from(node) or self._lack(test, node) or self._ungranted(node)) for node in others):
-                return HAD_THEIR_TURN(why=why.text)
+                return NOT_APPLICABLE(why=f"the nodes that suit the test have other roles in it, and {why.text}")
         return found if found is not None and found.level != "unsafe" else None
 
     def _ungranted(self, node: str) -> Finding | None:

@@ -51,9 +51,6 @@ MASTER_NOT_MOVED: Final = _reason(
     "`ha-manager status` names another master",
 )
 NOT_APPLICABLE: Final = _reason("not-applicable", "{why}", "", "not applicable")
-HAD_THEIR_TURN: Final = _reason(
-    "no-node-left", "every node that suits the test has its turn in another role, and {why}", "", "not applicable"
-)
 RULED_OUT: Final = _reason(
     "ruled-out", "{why}", "If you need this proven, change the site and describe it in the inventory", "not applicable"
 )
