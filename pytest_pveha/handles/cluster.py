@@ -131,12 +131,23 @@ class Manager:
         """
         return self.asked.answered.utc / SECOND - self.timestamp
 
+    @property
+    def idle(self) -> bool:
+        """Return whether HA has no service, and no CRM writes a status.
+
+        The master gives its lock up after 15 minutes without HA resources (pve-ha-manager 5.2, CRM.pm).
+        """
+        return not self.services and self.silence > FRESH
+
     def fresh(self, node: str) -> bool:
         """Return whether that node's LRM wrote its status just now, by the clock of a master that writes, too.
 
         A timestamp from the future isn't fresh: a node whose clock is ahead would look alive long after its death.
+        While the CRM is idle, our clock counts.
         """
         lrm = self.lrms.get(node)
+        if lrm is not None and self.idle:
+            return abs(self.timestamp + self.silence - lrm.timestamp) <= FRESH
         return lrm is not None and abs(self.timestamp - lrm.timestamp) <= FRESH and self.silence <= FRESH
 
     def having(self, sids: Iterable[str]) -> Counter[str]:

@@ -12,7 +12,7 @@ from ipaddress import ip_address
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles import corosync
-from pytest_pveha.handles.cluster import FRESH
+from pytest_pveha.handles.cluster import FRESH, Manager
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.ha_homes import kept_away, strangers
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, unless, wrong, yes
@@ -187,6 +187,8 @@ def _master(observer: Observer) -> Answer:
     view = observer.look()
     if view.manager is None:
         return view.unseen()
+    if _is_idle(observer, view.manager):
+        return yes("HA has no resources, so the CRM is idle")
     state = view.manager.nodes.get(view.manager.master)
     if state != "online":
         return no(f"the CRM master is {view.manager.master or '(none)'}, and HA calls it {state or 'nothing'}")
@@ -195,6 +197,11 @@ def _master(observer: Observer) -> Answer:
             return cant_tell(clock)
         return no(f"the CRM master {view.manager.master} hasn't written its status for {silent:.0f} s by our clock")
     return yes(f"master {view.manager.master}")
+
+
+def _is_idle(observer: Observer, manager: Manager) -> bool:
+    """Return whether the CRM has nothing to do. One that hangs doesn't list new resources as services either."""
+    return manager.idle and not observer.site.cluster.wanted()
 
 
 @check(
@@ -211,6 +218,8 @@ def _lrms(observer: Observer) -> Answer:
     view = observer.look()
     if view.manager is None:
         return view.unseen()
+    if _is_idle(observer, view.manager):
+        return yes("HA has no resources, so the LRMs are idle")
     silent = view.manager.silence
     bad, clock = [], ""
     busy = {row.node for row in view.manager.services.values() if row.state == "started"}

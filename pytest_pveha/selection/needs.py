@@ -11,6 +11,7 @@ from pytest_pveha.faults.means import impossible
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.power import controls
 from pytest_pveha.inventory.rooms import by_room, has_tiebreaker_node, room_count, third_room
+from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.target_needs import NEEDS, Need
 from pytest_pveha.selection.targets import (
     KINDS,
@@ -132,7 +133,16 @@ def unprovable(item: pytest.Item, inventory: InventoryFile) -> str | None:
     """
     if _needs(item).get("losses") == 1 and (short := _short(inventory, 1)):
         return f"{short}; add a quorum device (`pvecm qdevice setup`) or a node, also to the inventory"
+    if inventory.model.cluster.proxmox and not inventory.model.ha_guests and _is_about_ha(item):
+        return "HA is idle without a guest; add an HA guest (`ha-manager add`), also to the inventory"
     return None
+
+
+def _is_about_ha(item: pytest.Item) -> bool:
+    """Return whether the test breaks a guest, a node, the membership or HA's daemons."""
+    breaks = {kind for marker in item.iter_markers("destructive") for kind in Declared.of(marker.kwargs).breaks}
+    of_ha = not breaks.isdisjoint({"partition", "service-restarted"})
+    return of_ha or "losses" in _needs(item) or "guest" in getattr(item, "fixturenames", ())
 
 
 def _needs(item: pytest.Item) -> dict[str, Any]:

@@ -301,7 +301,8 @@ def _by_people(test: TestFacts, sid: str, outage: Outage) -> bool:
 )
 def downtime(guests: Iterable[HasSid]) -> Measure:
     """How long each guest was away in all since the fault, in seconds."""
-    return Measure(guests=tuple(guests))
+    chosen = tuple(guests)
+    return Measure(guests=chosen, applies=bool(chosen))
 
 
 def _could_not_ask(runs: Sequence[Samples], span: tuple[int, int]) -> bool:
