@@ -11,7 +11,7 @@ import pytest
 
 PACKAGE = Path(__file__).parents[2] / "pytest_pveha"
 
-EVERYBODY = {"errors", "clock", "passes", "extensions", "whole_files", "site_commands", "linux", "terms"}
+EVERYBODY = {"errors", "clock", "passes", "extensions", "whole_files", "site_commands", "linux", "terms", "programs"}
 """What every part may import; ``clock`` itself needs errors and passes alone."""
 
 FIELD = {"inventory", "handles", "failover", "observe", "record"}
@@ -30,6 +30,7 @@ ALLOWED: dict[str, set[str]] = {
     "site_commands": set(),
     "linux": set(),
     "terms": set(),
+    "programs": set(),
     "inventory": set(),
     "wire": {"inventory"},
     "handles": {"inventory", "wire"},
