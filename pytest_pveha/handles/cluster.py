@@ -186,6 +186,17 @@ class GuestRow:
 
 
 @dataclass(frozen=True, slots=True)
+class GuestState:
+    """GET /nodes/NODE/TYPE/VMID/status/current."""
+
+    status: str
+    uptime: int
+    """Seconds since its process began."""
+    agent: bool
+    """Whether a VM's configuration enables the guest agent."""
+
+
+@dataclass(frozen=True, slots=True)
 class NodeLoad:
     """An online node in GET /cluster/resources."""
 
@@ -470,9 +481,14 @@ class Cluster:
 
     def guest_status(self, sid: str, node: str, deadline: Deadline | None = None) -> str:
         """Return ``running``, ``stopped``, ``paused`` or ``io-error``, as the guest's own node sees it now."""
-        status = self._object(_guest_path(sid, node, "status", "current"), deadline)
-        qemu_state = status.word("qmpstatus", "")
-        return qemu_state if qemu_state in ("paused", "io-error") else status.word("status")
+        return self.guest_state(sid, node, deadline).status
+
+    def guest_state(self, sid: str, node: str, deadline: Deadline | None = None) -> GuestState:
+        """Return the guest's state, as its own node sees it now (qemu-server, API2/Qemu.pm, vm_status)."""
+        row = self._object(_guest_path(sid, node, "status", "current"), deadline)
+        qemu_state = row.word("qmpstatus", "")
+        status = qemu_state if qemu_state in ("paused", "io-error") else row.word("status")
+        return GuestState(status, row.count("uptime", 0), row.truth("agent", False))
 
     def guests_on(self, node: str, deadline: Deadline | None = None) -> dict[str, str]:
         """Return whether each guest of that node is ``running`` or ``stopped``, as the node itself sees it now."""

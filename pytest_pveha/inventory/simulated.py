@@ -381,7 +381,7 @@ def served_probes(probes: Iterable[Probe]) -> list[Probe]:
 
 def _only_agent(probes: Sequence[Probe]) -> bool:
     """Return whether the guest has no port that this machine reaches. One that names no probe gets a port."""
-    return bool(probes) and all(probe.agent for probe in probes)
+    return bool(probes) and all(probe.agent or probe.process for probe in probes)
 
 
 def _texts(probes: Iterable[Probe]) -> dict[str, list[str]]:

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from pytest_pveha.errors import Inconclusive, NothingToMeasure
 from pytest_pveha.judge.measured import Comparison, Measured, compare
+from pytest_pveha.judge.outages import TIMES_AWAY, only_its_process_returned
 from pytest_pveha.judge.records import TestFacts, text
 from pytest_pveha.judge.registry import MEASURES, UNWATCHED
 from pytest_pveha.judge.scene import left_down
@@ -41,6 +42,12 @@ LEFT_DOWN: Final = define(
     "If it needs a failover, allow it another node in its HA rules",
     "unknown",
     verdict="not proven",
+)
+BOOT_UNSEEN: Final = define(
+    "boot-not-measured",
+    "the process of {subject} ran again in time, but when the guest responded was not measured",
+    "Give it a probe of its agent or of a port, if you want that measured",
+    "warning",
 )
 
 
@@ -104,6 +111,8 @@ def evaluate(test: TestFacts, claim: ClaimLine) -> ClaimVerdict:
     verdict: Comparison = "accepted" if claim.reported and objective is None else compare(measured, op, objective)
     judged = replace(unmeasured, measured=measured, unit=measured.unit, verdict=verdict)
     details = "; ".join(filter(None, [definition.remark and definition.remark(test, params), measured.about]))
+    if judged.verdict == "accepted" and measure in TIMES_AWAY and only_its_process_returned(test, subject):
+        return replace(judged, findings=(BOOT_UNSEEN(subject),))
     if judged.verdict == "accepted":
         statement = f"{named} is {figures.statement(judged.to_json())}"
         return replace(judged, statement=f"{statement} ({details})" if details else statement)

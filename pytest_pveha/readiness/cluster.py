@@ -426,7 +426,7 @@ def _room(observer: Observer) -> Answer:
     "answering",
     "Every HA guest that should run responds",
     "Check whether it is paused (`qm status VMID --verbose`), then its network, its service, and its `probes:` in the "
-    "inventory",
+    "inventory. A guest without an agent or a reachable port needs `process: true` there",
     short="Guests respond",
     headline="{subject} doesn't respond, so its recovery can't be measured",
     blocks=True,

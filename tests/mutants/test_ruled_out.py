@@ -44,6 +44,7 @@ def test_what_the_design_rules_out_is_not_applicable() -> None:
         "test_kernel_crash_of_one_node",
         "test_guests_outlast_a_silent_server",
         "test_one_node_without_storage",
+        "test_without_its_network",
     )
     with whole_run.place() as here:
         (own := here.folder / "kernel.py").write_text(WITHOUT_SYSRQ)

@@ -10,7 +10,7 @@ from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge import scene
 from pytest_pveha.judge.guest_history import silences, touches
 from pytest_pveha.judge.measured import seconds_down, seconds_up
-from pytest_pveha.judge.outages import timing_probes
+from pytest_pveha.judge.outages import TIMES_AWAY, timing_probes
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.rules.rule import Breach, NoSubject, rule
 from pytest_pveha.record.kinds import NEVER
@@ -18,9 +18,6 @@ from pytest_pveha.terms.placement import Placement
 
 STOPPED: Final = ("request_stop", "stopped")
 """States in which somebody asked HA to stop a service."""
-
-TIMES_AWAY: Final = ("downtime", "recovery_time", "recovery_in_turn", "time_after_return")
-"""Measures of how long a guest is away. A test that claims one has a time of its own for the guest."""
 
 
 @rule(
