@@ -59,6 +59,7 @@ OUT_OF_SCOPE = re.compile(r"^not applicable: (suites/\S+): (.*)$", re.MULTILINE)
 SAID_ON_SITE = {
     "on": "guests are on some nodes",
     "idle": "guests are on some nodes",
+    "residents": "guests are on some nodes",
     "bond_members": "bonds",
     "with_disk_on": "the storage's type",
     "links_to": "the storage's type",
