@@ -3,7 +3,7 @@
     PvehaError
       UsageError     InventoryError  UnsafeTarget  SiteDirty  SiteBusy
       SiteError      Unreachable  AuthRefused  ProtocolError  TaskFailed  NoProxmox  Unnamed
-      FaultError     PreflightRefused  NoEffect (WrongMachine)  DeadManFired  HealFailed
+      FaultError     PreflightRefused (RuledOut)  NoEffect (WrongMachine)  DeadManFired  HealFailed
       WaitTimeout    CantTell (NotThere)
       EvidenceError  Inconclusive  ClockUncertain  BadSignature  Unrecorded
       TimedOut
@@ -109,6 +109,10 @@ class FaultError(PvehaError):
 
 class PreflightRefused(FaultError):
     """The fault was refused before anything was broken."""
+
+
+class RuledOut(PreflightRefused):
+    """The site's design rules the fault out, so its test is not applicable. Nothing is wrong with the site."""
 
 
 class NoEffect(FaultError):

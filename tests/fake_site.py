@@ -328,6 +328,7 @@ def _healthy(nodes: tuple[str, ...], sids: tuple[str, ...]) -> Answers:
     return {
         "membership": membership(*nodes),
         "manager": status,
+        "recent_tasks": (),
         "guests": rows(*sids, node=status.master),
         "ha_rules": Rules({}, None, {sid: {} for sid in sids}),
     }

@@ -15,7 +15,7 @@ from pytest_pveha.handles.migration import known_by_file, refusals
 from pytest_pveha.handles.node import Node
 from pytest_pveha.inventory.rooms import room_count
 from pytest_pveha.observe.condition import ask
-from pytest_pveha.readiness import backups, ceph, migration, organisation, outage, quiet, storage
+from pytest_pveha.readiness import backups, ceph, migration, organisation, outage, quiet, storage, storage_paths
 from pytest_pveha.readiness.bmcs import bmcs_respond
 from pytest_pveha.readiness.check import PARTS, Check, CheckResult
 from pytest_pveha.readiness.checks import checks_about
@@ -30,9 +30,9 @@ OF_DECLARATIONS = frozenset({"nodes-named", "answering", "homes", "power-control
 OF_THE_MANAGER = frozenset({"master", "lrms", "armed"})
 """Checks that don't apply to a cluster without HA resources, whose manager rightly sleeps."""
 
-GUESSED = frozenset({"backups-recent", "backups-whole", "clocks", quiet.FIRED.name})
-"""Codes that fail a site only by its inventory: it may want weekly backups or leave a disk out of them, the clock of
-this machine may be the wrong one, and somebody may have tested the watchdog."""
+GUESSED = frozenset({"clocks", quiet.FIRED.name})
+"""Codes that fail a site only by its inventory: the clock of this machine may be the wrong one, and somebody may have
+tested the watchdog."""
 
 GRAVE = frozenset(
     {"corosync-one-link", "corosync-one-switch", "corosync-one-nic", "membership-too-slow", "capacity-tight", "no-bond"}
@@ -89,6 +89,9 @@ def _askable(subject: Subject, checked: Checked) -> Iterator[Check]:
     site, inventory = subject.site, subject.inventory
     managed = bool(site.cluster.wanted())
     parts = [part for part, there in PARTS.items() if there(site) and (part != "rooms" or room_count(inventory) == 2)]
+    with suppress(SiteError):  # the checks of storages report that
+        if "storage paths" not in parts and storage_paths.candidates(site):
+            parts.append("storage paths")
     for check in (check for part in parts for check in checks_about(part)):
         if check is bmcs_respond or (check.name in OF_THE_MANAGER and not managed):
             continue
@@ -111,7 +114,9 @@ def _askable(subject: Subject, checked: Checked) -> Iterator[Check]:
     if not subject.declared or any(node.bmc for node in site.nodes):
         for check in (bmcs_respond, outage.after_outage(site.nodes)):
             checked.lacks("bmc" if subject.declared else "inventory", check)
-    if not subject.logins and site.backups is None:  # PVEAuditor doesn't see backups in a storage
+    if site.backups is None and subject.logins:
+        yield backups.covered
+    elif site.backups is None:  # PVEAuditor doesn't see backups in a storage
         for check in checks_about("backups"):
             checked.lacks("ssh", check)
 
@@ -151,6 +156,8 @@ def _sorted_in(subject: Subject, check: Check, checked: Checked) -> list[Finding
     if denied:
         checked.lacks("ssh", check)
         seen = [one.at("warning") for one in seen]  # what it couldn't see might have excused this
+    elif unknown and subject.declared and check is backups.covered and subject.site.backups is None:
+        checked.lacks("inventory", check)  # its token needn't see backups
     elif unknown:
         checked.may_hide_failure |= any(one.counts for one in unknown)
         for why in dict.fromkeys(one.details if not answer.findings else one.text for one in unknown):
@@ -170,9 +177,7 @@ def _without_promises(subject: Subject, check: Check, found: list[Finding]) -> I
     for one in found:
         if one.code == backups.NO_BACKUP.name:  # the check of HA guests warns of that
             continue
-        if one.code == "ha-guests-backed-up" and site.backups is not None:
-            yield replace(one, details=f"none is on storage {site.backups.block.storage}")
-        elif one.code == ceph.DOMAIN.name:
+        if one.code == ceph.DOMAIN.name:
             remedy = "Give the pool a CRUSH rule by host and 3 replicas (`ceph osd pool set POOL crush_rule RULE`)"
             yield replace(one, headline="Ceph would stop serving data if one host fails", remedy=remedy)
         elif one.code == storage.replicas.name:

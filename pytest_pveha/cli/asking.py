@@ -210,4 +210,4 @@ def _predictions(inventory: InventoryFile, observer: Observer) -> Iterator[Prefl
     """Yield an answer for each setting that will fail a test."""
     for prediction in PREDICTIONS:
         for finding in prediction.findings(inventory, observer):
-            yield PreflightAnswer.of(f"The configuration lets {prediction.test} pass", finding, blocks=False)
+            yield PreflightAnswer.of(f"The configuration lets the test of {prediction.of} pass", finding, blocks=False)

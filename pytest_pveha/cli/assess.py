@@ -56,7 +56,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         "target",
         metavar="TARGET",
         nargs="?",
-        help="root@NODE for SSH, https://NODE:8006 for the API, or an inventory; default: this node",
+        help="[USER@]NODE for SSH, https://NODE:8006 for the API, or an inventory; default: this node",
     )
     parser.add_argument("--html", metavar="FILE", type=Path, help="also write the page, with a drawing of the cluster")
     form = parser.add_mutually_exclusive_group()
@@ -159,7 +159,7 @@ def _as_root(options: argparse.Namespace, clock: Clock, tell: _Progress) -> Abst
 
 
 def _login(options: argparse.Namespace, clock: Clock) -> tuple[str, Way]:
-    from pytest_pveha.wire.piped_shell import OwnSsh
+    from pytest_pveha.wire.piped_shell import own_ssh
 
     login = _LOGIN.fullmatch(options.target)
     if login is None or not 0 < int(login["port"] or 22) < 2**16:
@@ -171,8 +171,8 @@ def _login(options: argparse.Namespace, clock: Clock) -> tuple[str, Way]:
         if path is not None and not path.is_file():
             raise UsageError(f"{path}: there is no such file")
         words += [] if path is None else [flag, str(path)]
-    user, host = login["user"] or "root", login["v6"] or login["host"]
-    return f"{user}@{host}", OwnSsh(user, host, words, clock, asks=_may_ask())
+    way = own_ssh(login["user"] or "", login["v6"] or login["host"], words, clock, asks=_may_ask())
+    return way.who, way
 
 
 def _by_token(options: argparse.Namespace, clock: Clock) -> AbstractContextManager[WayIn]:

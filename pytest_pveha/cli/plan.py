@@ -35,6 +35,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser.add_argument(
         "--preset", "--pveha-preset", metavar="PRESET", choices=("quick",), help="only the classic tests, as in a run"
     )
+    parser.add_argument("--node", "--pveha-node", metavar="NAME", help="only the tests of this node, as in a run")
     parser.add_argument(
         "--json", metavar="FILE", help="write the plan to this file, for pveha approve and for programs"
     )
@@ -63,6 +64,7 @@ def command(options: argparse.Namespace) -> list[str]:
     words += [f"-k={options.k}"] if options.k else []
     words += [f"--pveha-scope={options.scope}"] if options.scope else []
     words += [f"--pveha-preset={options.preset}"] if options.preset else []
+    words += [f"--pveha-node={options.node}"] if options.node else []
     words += [f"--pveha-plan-json={options.json}"] if options.json else []
     words += ["--pveha-plan-consent"] if options.consent else []
     words += ["--pveha-no-connect"] if options.no_connect else []

@@ -144,8 +144,8 @@ def _probes(
     if _agent_answers(source, sid):
         probes.append({"agent": True})
     if not probes:
-        probes.append({"agent": True})
-        guess = "nothing responds there now; name the port that its users need"
+        probes.append({"process": True})
+        guess = "no port or agent responds, so only its process is observed; name the port that its users need"
     elif not guess:
         guess = "it has no open port that this machine reaches; name the port that its users need"
     if asked is not None and asked.but:

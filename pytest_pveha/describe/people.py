@@ -126,7 +126,7 @@ def outline_consent(draft: Draft, bystanders: list[str], now: datetime) -> None:
         "ticket: TICKET",
         f"not_before: {evening.isoformat()}",
         f"not_after: {(evening + timedelta(hours=8)).isoformat()}",
-        "faults: [power, process, network, guest, maintenance]  # also: quorum, storage, restore",
+        "faults: [power, process, network, guest, maintenance, storage, restore]",
         "targets: all",
         *also,
     ]

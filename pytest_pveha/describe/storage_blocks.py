@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Mapping
 from contextlib import suppress
 
+from pytest_pveha.clock import SECOND
 from pytest_pveha.describe.draft import Draft
 from pytest_pveha.describe.source import Source
 from pytest_pveha.errors import ProtocolError, SiteError
-from pytest_pveha.handles.backups import Backups
+from pytest_pveha.handles.backups import Backup
 from pytest_pveha.handles.ceph import Ceph, shell
 from pytest_pveha.handles.ceph.api import has_none
-from pytest_pveha.handles.json_reply import JsonObject, some_rows
 from pytest_pveha.handles.replication import Replication
-from pytest_pveha.handles.storages import HOLDS_GUESTS, SERVED, Defined
-from pytest_pveha.inventory.storage import Backup
+from pytest_pveha.handles.storages import HOLDS_GUESTS, PBS, SERVED, Defined, Storages
+from pytest_pveha.inventory.storage import MAX_AGE
 from pytest_pveha.terms.guest_id import GuestId
 
 _ROOMS = ("room", "datacenter", "rack")
@@ -61,17 +62,17 @@ def storages(source: Source, draft: Draft) -> None:
 
 
 def backup(source: Source, draft: Draft) -> None:
-    """Describe the backups on the first Proxmox Backup Server, else in vzdump files, and where to restore copies."""
+    """Describe the storage with backups of the most HA guests, and where to restore copies."""
     with draft.reading("backup"):
-        rows = some_rows(source.api.get("/storage", deadline=source.deadline()).value, "GET /storage")
-        server = next((row for row in rows if row.word("type") == "pbs" and not row.truth("disable", False)), None)
-        if server is not None:
-            draft.put("backup", "storage", value=server.word("storage"))
-            draft.lack("backup", line=_server(server))
-        elif (files := _with_files(source)) is not None:
-            draft.put("backup", "storage", value=files, guess="it has backups of the most HA guests")
-        else:
+        if not (useful := _with_backups(source)):
             return
+        storage = useful[0]
+        certain = storage.type == PBS and len(useful) == 1
+        draft.put(
+            "backup", "storage", value=storage.name, guess="" if certain else "it has backups of the most HA guests"
+        )
+        if storage.type == PBS:
+            draft.lack("backup", line=_server(Storages(source.api).backups(storage.name).storage(source.deadline())))
         if (onto := _for_copies(source)) is not None:
             numbers = {GuestId.of(sid).vmid for sid in source.guests}
             first = next(
@@ -87,27 +88,29 @@ def backup(source: Source, draft: Draft) -> None:
             draft.put("objectives", "restore_rto", value="1 h", guess="what you promise")
 
 
-def _with_files(source: Source) -> str | None:
-    """Return the storage with vzdump files of the most HA guests; None if our token sees none."""
-    homes = {sid: source.guests[sid].node for sid in source.tested()}
-    saved: dict[str, set[str]] = {}
-    for storage in source.storages.values():
-        nodes = sorted({node for node in homes.values() if storage.on(node) and "backup" in storage.content})
-        backups = Backups(source.api, Backup(storage=storage.name))
-        for node in nodes[:1] if storage.shared else nodes:
-            with suppress(SiteError):  # a storage that is offline must not hide the others
-                for file in backups.every(node, source.deadline()):
-                    if file.sid in homes:
-                        saved.setdefault(storage.name, set()).add(file.sid)
-    return max(sorted(saved), key=lambda name: len(saved[name]), default=None)
+def _with_backups(source: Source) -> list[Defined]:
+    """Return the backup servers, and the other storages on which our token sees backups of HA guests.
+
+    The first has recent backups of the most HA guests, or else any; a backup server wins a tie.
+    """
+    tested, now = set(source.tested()), source.clock.now().utc / SECOND
+    online = [node for node, member in source.cluster.membership(source.deadline()).online.items() if member]
+    ranks = {}
+    for storage in filter(lambda one: one.takes_backups, source.storages.values()):
+        found: list[Backup] = []
+        with suppress(SiteError):  # a storage that is offline must not hide the others
+            found = Storages(source.api).backups_on(storage, sorted(online), source.deadline)
+        recent = tested & {backup.sid for backup in found if now - backup.taken <= MAX_AGE}
+        if (saved := tested & {backup.sid for backup in found}) or storage.type == PBS:
+            ranks[storage] = (-len(recent), -len(saved), storage.type != PBS, storage.name)
+    return sorted(ranks, key=ranks.__getitem__)
 
 
-def _server(row: JsonObject) -> str:
+def _server(configured: Mapping[str, str]) -> str:
     """Return the line ``pbs:`` for the inventory, with placeholders for the token, which the cluster doesn't show."""
-    known = {"server": row.word("server"), "datastore": row.word("datastore")}
-    known |= {key: row.word(key) for key in ("port", "namespace") if row.values.get(key)}
-    words = ", ".join(f"{key}: {value}" for key, value in known.items())
-    pin = row.word("fingerprint", "") or "SHA-256"
+    keys = ("server", "datastore", "port", "namespace")
+    words = ", ".join(f"{key}: {configured[key]}" for key in keys if configured.get(key))
+    pin = configured.get("fingerprint") or "SHA-256"
     return f'pbs: {{{words}, fingerprint: "{pin}", token_id: USER@pbs!NAME, token_secret: "env:NAME"}}'
 
 

@@ -70,6 +70,7 @@ def power_loss(
         replicated=guests.replicas_of(lost if site.replica_age is not None else Guests([]), at_least=0),
         stored=osds_on(run.observer, victim) if site.has_ceph else (),
     )
+    guarded = bool(site.cluster.manager().at_work(victim.name))  # HA doesn't fence an idle node
     outlook = SiteCeph(run.observer).loss_of(victim) if before.stored else None
 
     run.watch(guests, nodes)
@@ -81,7 +82,8 @@ def power_loss(
         run.expect(ha.membership_lost(victim))
         if outlook is not None:
             _expect_ceph(run, outlook)
-        run.expect(ha.fenced(victim))
+        if guarded:
+            run.expect(ha.fenced(victim))
         run.expect(ha.started(lost, on=others))
         run.expect(placement.by_the_rules(lost), topic="placement")
         run.expect(placement.within_memory(others), topic="placement")

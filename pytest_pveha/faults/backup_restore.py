@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import PreflightRefused, ProtocolError, SiteError
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, Reach, Restoring, Undo
+from pytest_pveha.faults.refusals import reason, refusal
 from pytest_pveha.faults.restore_allowed import not_restorable
 from pytest_pveha.faults.safety.objections.ourselves import AGENT_ASKED, AGENT_USED
 from pytest_pveha.faults.verbs import Faults, FaultScenario, verb
@@ -23,11 +24,18 @@ from pytest_pveha.handles.storages import HOLDS_GUESTS
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.inventory.storage import Restore
 from pytest_pveha.observe.answer import Answer, no, yes
+from pytest_pveha.observe.backups import backups_with
 from pytest_pveha.observe.copies import Original, RestoredCopy, age, original
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.kinds import BackupLine, Note
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.tasks import REMOVALS
+
+NO_BACKUP = reason(
+    "restore-no-backup",
+    "there is no backup of {subject} on {storage}; nothing can be restored",
+    "Add the guest to a backup job, and let that run",
+)
 
 EARLIER = 5
 """Seconds before the plan from which on tasks count as the fault's own, because clocks differ."""
@@ -314,10 +322,11 @@ def chosen(observer: Observer, guest: Guest) -> Choice:
         raise PreflightRefused("the inventory has no block backup.restore, so nothing is restored")
     try:
         before = original(observer, guest)
-        source = node_with_newest(site, site.backups, guest.sid, before.node)
-        backup = _newest(observer, site.backups, guest, source)
-        node = (terms.node or _roomiest(observer)) if site.backups.shared() else source
-        contents = _contents(observer, site.backups, backup, node)
+        backups = backups_with(site, guest.sid)
+        source = node_with_newest(site, backups, guest.sid, before.node)
+        backup = _newest(observer, backups, guest, source)
+        node = (terms.node or _roomiest(observer)) if backups.shared() else source
+        contents = _contents(observer, backups, backup, node)
         number = _vacant(observer, site.backups, terms, node)
     except SiteError as error:
         raise PreflightRefused(f"what would be restored cannot be told, so nothing was made: {error}") from error
@@ -423,11 +432,19 @@ def node_with_newest(site: Site, backups: Backups, sid: str, first: str) -> str:
     return max(names, key=lambda name: taken[name], default=first)
 
 
+def newest_backup(backups: Backups, sid: str, node: str) -> Backup:
+    """Return the guest's newest backup that the node sees.
+
+    Raises:
+        PreflightRefused: it has none.
+    """
+    if found := backups.of(sid, node):
+        return found[0]
+    raise refusal(NO_BACKUP(sid, storage=backups.block.storage))
+
+
 def _newest(observer: Observer, backups: Backups, guest: Guest, node: str) -> Backup:
-    backups_of_guest = backups.of(guest.sid, node)
-    if not backups_of_guest:
-        raise PreflightRefused(f"there is no backup of {guest.sid} on {backups.block.storage}; nothing can be restored")
-    newest = backups_of_guest[0]
+    newest = newest_backup(backups, guest.sid, node)
     least, most = age(observer, newest)
     line = BackupLine(guest.sid, newest.volume, newest.taken, least, most, newest.size, newest.verification)
     line.write_to(observer.write)

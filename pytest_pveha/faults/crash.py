@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from pytest_pveha.clock import READ, SECOND, Deadline
-from pytest_pveha.errors import PreflightRefused, SiteError, Unreachable
+from pytest_pveha.errors import PreflightRefused, RuledOut, SiteError, Unreachable
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, Reach, Undo
 from pytest_pveha.faults.news import BOOTS, CUT_OFF, FENCED, NODE_LOST, News
 from pytest_pveha.faults.resets import (
@@ -91,15 +91,13 @@ class KernelCrash(Fault):
     def preflight(self, observer: Observer) -> None:
         node = _ours(observer, self.node)
         if not self.returns and means_of(node) == "none":
-            raise PreflightRefused(
+            raise RuledOut(
                 f"{self.node} would stay dark after a crash: its kernel.panic is 0, its watchdog is softdog, and the "
                 f"inventory has no bmc, pdu or operator for it; type `sysctl kernel.panic=10` there"
             )
         _preflight(observer, self.node)
         if not takes_sysrq(observer, node):
-            raise PreflightRefused(
-                f"the kernel of {self.node} takes no sysrq commands ({SYSRQ}), so it cannot be crashed"
-            )
+            raise RuledOut(f"the kernel of {self.node} takes no sysrq commands ({SYSRQ}), so it cannot be crashed")
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         return reset_by_others(observer, self.node, kept)

@@ -6,7 +6,7 @@ from collections.abc import Hashable, Iterable
 from dataclasses import dataclass
 
 from pytest_pveha.clock import READ, SECOND
-from pytest_pveha.errors import PreflightRefused, SiteError
+from pytest_pveha.errors import PreflightRefused, RuledOut, SiteError
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, GuestLoss, Reach, Undo
 from pytest_pveha.faults.ha_requests import request
 from pytest_pveha.faults.news import News
@@ -242,6 +242,8 @@ class BridgeDown(Fault):
         return _only(self.sid)
 
     def preflight(self, observer: Observer) -> None:
+        if not self.places and not any(one.sid == self.sid and one.served_slowly for one in observer.site.guests):
+            raise RuledOut(f"no probe of {self.sid} asks a port or an application, so none would miss its network")
         _started_there(observer, self.sid, self.node)
         cards = _cards(observer, self.node, self.sid)
         if not self.cards or set(self.cards) != set(cards):
@@ -316,9 +318,7 @@ def _started_there(observer: Observer, sid: str, node: str) -> None:
 
 
 def _answers(observer: Observer, sid: str, places: tuple[tuple[str, int], ...]) -> None:
-    """Raise PreflightRefused unless the guest answers at all places, and has a probe that shows the effect."""
-    if not places and not any(guest.sid == sid and guest.served_slowly for guest in observer.site.guests):
-        raise PreflightRefused(f"{sid} has no probe in the inventory that could see it go; add guests.probes")
+    """Raise PreflightRefused unless the guest answers at all places."""
     if silent := set(places) - set(answering(observer.site.clock, places)):
         raise PreflightRefused(f"{sid} does not respond at {_listed(silent)} now, so nothing was broken")
 

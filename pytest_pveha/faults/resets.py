@@ -11,7 +11,7 @@ from __future__ import annotations
 from contextlib import suppress
 
 from pytest_pveha.clock import SECOND, Instant
-from pytest_pveha.errors import PreflightRefused, ProtocolError, SiteError, Unreachable
+from pytest_pveha.errors import PreflightRefused, ProtocolError, RuledOut, SiteError, Unreachable
 from pytest_pveha.faults.fault import DeadMan, Undo
 from pytest_pveha.faults.mains import outlets_on
 from pytest_pveha.faults.repairs import note_repair
@@ -90,6 +90,7 @@ def check_reset(observer: Observer, node: Node) -> None:
 
     Raises:
         PreflightRefused: they can't.
+        RuledOut: it has none.
         SiteError: the BMC or PDU doesn't answer.
     """
     why = ""
@@ -101,7 +102,10 @@ def check_reset(observer: Observer, node: Node) -> None:
     elif node.pdu is not None:
         why = "its PDU says that its outlets are off, so they are another machine's" * (node.pdu.state() == "off")
     elif node.operator is None and not takes_sysrq(observer, node):
-        why = f"it has no bmc, pdu or operator in the inventory, and its kernel takes no commands ({SYSRQ})"
+        raise RuledOut(
+            f"{node.name} could not be reset: it has no bmc, pdu or operator in the inventory, and its kernel takes "
+            f"no commands ({SYSRQ})"
+        )
     if why:
         raise PreflightRefused(f"{node.name} could not be reset: {why}")
 

@@ -14,7 +14,7 @@ from functools import partial
 from typing import NoReturn
 
 from pytest_pveha.clock import READ, SECOND
-from pytest_pveha.errors import PreflightRefused, SiteError, UsageError
+from pytest_pveha.errors import PreflightRefused, RuledOut, SiteError, UsageError
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, Reach, Undo
 from pytest_pveha.faults.network import SOON, everybody
 from pytest_pveha.faults.safety.ring_guard import RingGuard
@@ -35,6 +35,8 @@ from pytest_pveha.observe.ceph_map import ASK, told_by
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import one_pass
 from pytest_pveha.record.kinds import NicLoad
+from pytest_pveha.terms.finding import carrying
+from pytest_pveha.terms.left_out import NOT_APPLICABLE
 
 MIGRATION, STORAGE = "migration", "storage"
 
@@ -101,13 +103,14 @@ class Saturation(Fault):
     def preflight(self, observer: Observer) -> None:
         for name, peer, address, by_file, nics in self.streams:
             if not any(speed for _, speed in nics):
-                _refuse(
-                    self.network,
+                raise RuledOut(
                     f"{name} doesn't report the speed of its NIC to {address}, as with virtio or Open vSwitch, so "
-                    f"nobody could tell when it is full",
+                    f"nobody could tell when the {self.network} network is full"
                 )
             with _refusing(self.network):
                 why = migration.refusals(observer.site.nodes[name], {peer: (address, by_file)})[peer]
+            if why and self.network == STORAGE:  # Proxmox VE needs no SSH there
+                raise RuledOut(f"the storage network is filled over SSH, and {name} can't log in at {address} ({why})")
             if why:
                 _refuse(self.network, f"{name} can't log in to {peer} at {address} ({why}); allow SSH on that network")
 
@@ -221,7 +224,10 @@ def saturation(faults: Faults, network: str) -> Broken:
         streams = _streams(nodes, networks, wired)
         timeouts = ring_stats.timeouts(next(iter(nodes)), site.clock.deadline(READ))
     if not streams:
-        _refuse(network, "no two nodes have an address in it")
+        if network == MIGRATION:
+            _refuse(network, "no two nodes have an address in it")
+        why = "no two nodes reach a storage over an IP network, so there is none to fill"
+        raise carrying(RuledOut(why), NOT_APPLICABLE(why=why))
     senders = tuple(dict.fromkeys(stream[0] for stream in streams))
     ids, seconds = tuple(site.cluster.node_ids().items()), corosync.ring(site.cluster).undone_by
     times = timeouts.token, timeouts.ping_interval, timeouts.ping_timeout

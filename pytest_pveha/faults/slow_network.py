@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import NoReturn
 
 from pytest_pveha.clock import READ
-from pytest_pveha.errors import PreflightRefused, SiteError, UsageError
+from pytest_pveha.errors import PreflightRefused, RuledOut, SiteError, UsageError
 from pytest_pveha.faults import shaping
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, QuorumLoss, Reach, Undo
 from pytest_pveha.faults.network import KNET, SOON, check_addresses, everybody, spare
@@ -113,7 +113,7 @@ class SlowNetwork(Fault):
                 missing = shaping.missing_modules(site.nodes[name], site.clock.deadline(READ))
                 ours = shaping.devices(site.nodes[name], site.clock.deadline(READ))
             if missing:
-                _refuse(f"the kernel of {name} lacks {', '.join(missing)}; boot a kernel of Proxmox VE that has them")
+                _rule_out(f"the kernel of {name} lacks {', '.join(missing)}")
             if ours:
                 _refuse(f"{name} has the device {ours[0]} of another fault; end that one, or type `pveha heal`")
 
@@ -292,10 +292,10 @@ def impairment(tolerated: float, delay: str | None, jitter: str | None, loss: fl
 
     Raises:
         UsageError: a value is impossible.
-        PreflightRefused: a default is wanted, and the site's timeouts leave no room for one.
+        RuledOut: a default is wanted, and the site's timeouts leave no room for one.
     """
     if delay is None and GENTLE * tolerated < 1:
-        _refuse("corosync's ping timeout leaves no room for a delay; raise totem.token or knet_ping_timeout")
+        _rule_out("its ping timeout (totem.token, knet_ping_timeout) leaves no room for a delay")
     mean = 0.8 * GENTLE * tolerated if delay is None else _milliseconds("delay", delay)
     spread = _milliseconds("jitter", jitter) if jitter is not None else mean / 4 if delay is None else 0.0
     if isinstance(loss, bool) or not isinstance(loss, int | float) or not 0 <= loss <= 100:
@@ -338,3 +338,7 @@ def _refusing() -> Iterator[None]:
 
 def _refuse(why: str) -> NoReturn:
     raise PreflightRefused(f"corosync's network can't be slowed: {why}")
+
+
+def _rule_out(why: str) -> NoReturn:
+    raise RuledOut(f"corosync's network can't be slowed: {why}")

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from pytest_pveha.clock import READ
-from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.errors import PreflightRefused, RuledOut
 from pytest_pveha.faults import rules
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, GuestLoss, Reach, Undo
 from pytest_pveha.faults.network import Partition, check_free, everybody, none_left, remove_rules
@@ -162,7 +162,7 @@ class StorageCut(Undone, Fault):
 
     def _check_patience(self) -> None:
         if self.gives_up is not None and self.undone_by + MARGIN >= self.gives_up:
-            raise PreflightRefused(
+            raise RuledOut(
                 f"storage {self.storage}: a cut that the nodes undo by themselves after {self.undone_by:g} s + "
                 f"{MARGIN:g} s of margin = {self.undone_by + MARGIN:g} s is not below {self.gives_up:g} s, after which "
                 f"{self.gives_up_by}: guests would get errors and go read-only; cut it for less long, or have the "
@@ -202,13 +202,13 @@ def storage_cut(faults: Faults, storage: Served, *, lasting: str = "30 s", node:
     """
     nodes = (node.name,) if node else everybody(faults.run, "a storage").names
     if boots := [name for name in nodes if name in storage.boots]:
-        raise PreflightRefused(
+        raise RuledOut(
             f"{boots[0]} has its own system on the SAN of {storage.name}, so it would hang and couldn't undo the cut"
         )
     paths = [(name, path) for name, _, path in storage.paths(nodes)]
     failed = tuple((name, path.device) for name, path in paths if not (path.session and path.session.filtered))
     if not (storage.servers or failed):
-        raise PreflightRefused(f"storage {storage.name} is on no SAN that can be cut off")
+        raise RuledOut(f"storage {storage.name} is on no SAN that can be cut off")
     seconds = parse_duration(lasting)
     at_most = seconds + LOOKED_AT * (len(nodes) + bool(node))
     undone_by = at_most + TRIAL_GRACE

@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from pytest_pveha.clock import READ
-from pytest_pveha.errors import PreflightRefused, SiteError
+from pytest_pveha.errors import PreflightRefused, RuledOut, SiteError
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, GuestLoss, Reach
 from pytest_pveha.faults.network import check_free, everybody
 from pytest_pveha.faults.news import News
@@ -120,7 +120,7 @@ def storage_path_loss(
     servers = tuple(filter(None, portals)) if None not in portals and lost == to_port else ()
     nodes, disks = tuple(dict.fromkeys(name for name, _ in lost)), tuple((name, path.device) for name, path in lost)
     if alone := [name for name, portal in storage.in_qemu.items() if portal in servers]:
-        raise PreflightRefused(f"storage {alone[0]} uses {link.port} too, and has no other path")
+        raise RuledOut(f"storage {alone[0]} uses {link.port} too, and has no other path")
     seconds, failed, shared = parse_duration(lasting), () if servers else disks, storage.shared(nodes, servers)
     return faults.run.break_with(
         lambda tag: StoragePathLoss(
@@ -187,7 +187,7 @@ class StorageFailover(Fault):
             if not lun.device and len(lun.paths) > 1:
                 raise PreflightRefused(f"{node} uses {lun} without multipath, so it can't change to another path")
         if storage.gives_up is not None and storage.gives_up < outage:
-            raise PreflightRefused(
+            raise RuledOut(
                 f"a failover of {self.storage} may take {outage:g} s (storages.{self.storage}.failover.outage), but "
                 f"after {storage.gives_up:g} s {storage.gives_up_by}: guests would get errors and go read-only"
             )

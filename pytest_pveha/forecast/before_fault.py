@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from pytest_pveha.forecast.node_loss import outcomes
-from pytest_pveha.forecast.state import ClusterState
 from pytest_pveha.forecast.timing import Measured
 from pytest_pveha.handles.guest_devices import Hardware
 from pytest_pveha.handles.site import Site
+from pytest_pveha.observe.cluster_state import ClusterState
 from pytest_pveha.passes import one_pass
 from pytest_pveha.record.kinds import ForecastGuest, ForecastLine
 

@@ -6,10 +6,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from pytest_pveha.errors import ProtocolError, SiteError
-from pytest_pveha.forecast.state import ClusterState
 from pytest_pveha.handles.ceph.api import PoolSize, has_none
 from pytest_pveha.observe import ceph_map
 from pytest_pveha.observe.ceph_prediction import CephMap, without
+from pytest_pveha.observe.cluster_state import ClusterState
 from pytest_pveha.observe.observer import Observer
 
 CEPH_TYPES = ("rbd", "cephfs")

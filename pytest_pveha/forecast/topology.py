@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
-from pytest_pveha.forecast.state import ClusterState
 from pytest_pveha.handles.storages import HOLDS_GUESTS
+from pytest_pveha.observe.cluster_state import ClusterState
 
 
 @dataclass(frozen=True, slots=True)

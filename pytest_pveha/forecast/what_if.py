@@ -9,13 +9,13 @@ from typing import Any, Literal
 from pytest_pveha.forecast import node_loss
 from pytest_pveha.forecast.ceph_loss import CEPH_TYPES, HostLoss, host_losses
 from pytest_pveha.forecast.node_loss import Outcome
-from pytest_pveha.forecast.state import ClusterState
 from pytest_pveha.forecast.timing import Measured
 from pytest_pveha.forecast.topology import Topology, topology
 from pytest_pveha.forecast.words import about, listed, sentences
 from pytest_pveha.handles import corosync
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storages import Defined
+from pytest_pveha.observe.cluster_state import ClusterState
 from pytest_pveha.terms.durations import length
 
 Kind = Literal["node", "link", "storage", "ceph-host", "quorum-device"]
@@ -79,7 +79,7 @@ def what_if(site: Site, measured: Measured = _UNMEASURED, rto: Mapping[str, floa
     Raises:
         SiteError: the members, HA's state or the list of guests can't be read.
     """
-    state, rto = ClusterState(site), rto or {}
+    state, rto = ClusterState(site, needs=True), rto or {}
     state.read_hardware(state.running)
     ceph, links = host_losses(state), state.site.cluster.links()
     layout = topology(state, links, ceph)

@@ -14,7 +14,10 @@ MOST_SENTENCES: Final = 4
 
 _DOWN: Final = {
     "may-stay-down": ("{guests} may stay down ({why}).", "{guests} may stay down ({why})."),
-    "no-memory": ("{guests} fits nowhere ({why}).", "{guests} fit nowhere (each {why})."),
+    "no-memory": (
+        "{guests} doesn't fit where HA puts it ({why}).",
+        "{guests} don't fit where HA puts them (for each: {why}).",
+    ),
     "cannot-start": (
         "{guests} can't start where HA puts it ({why}).",
         "{guests} can't start where HA puts them ({why}).",
@@ -76,8 +79,8 @@ def _restarts(outcomes: Sequence[Outcome]) -> Iterator[str]:
     if overfilling := [outcome for outcome in restarting if outcome.overfills]:
         yield about(
             _names(overfilling),
-            "HA puts {guests} on {where}, which has too little free memory for it.",
-            "HA puts {guests} on {where}, where too little memory is free for them.",
+            "HA puts {guests} on {where}, and overcommits the memory there.",
+            "HA puts {guests} on {where}, and overcommits the memory there.",
             where=listed(sorted({outcome.overfills for outcome in overfilling})),
         )
 

@@ -52,6 +52,10 @@ class Backup:
     protected: bool
 
     @property
+    def storage(self) -> str:
+        return self.volume.partition(":")[0]
+
+    @property
     def is_file(self) -> bool:
         """Whether it is a vzdump file. PVE verifies no such file, and restores none live."""
         return _FILE.fullmatch(self.volume) is not None
@@ -77,7 +81,7 @@ class StorageUsage:
 
 
 class Backups:
-    """The backups on the storage that the inventory's block ``backup`` names. Keeps no state."""
+    """The backups on the storage that a block ``backup`` names. Keeps no state."""
 
     def __init__(self, api: PveApi, block: Block) -> None:
         self._api = api

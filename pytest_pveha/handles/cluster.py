@@ -131,12 +131,23 @@ class Manager:
         """
         return self.asked.answered.utc / SECOND - self.timestamp
 
+    @property
+    def idle(self) -> bool:
+        """Return whether HA has no service, and no CRM writes a status.
+
+        The master gives its lock up after 15 minutes without HA resources (pve-ha-manager 5.2, CRM.pm).
+        """
+        return not self.services and self.silence > FRESH
+
     def fresh(self, node: str) -> bool:
         """Return whether that node's LRM wrote its status just now, by the clock of a master that writes, too.
 
         A timestamp from the future isn't fresh: a node whose clock is ahead would look alive long after its death.
+        While the CRM is idle, our clock counts.
         """
         lrm = self.lrms.get(node)
+        if lrm is not None and self.idle:
+            return abs(self.timestamp + self.silence - lrm.timestamp) <= FRESH
         return lrm is not None and abs(self.timestamp - lrm.timestamp) <= FRESH and self.silence <= FRESH
 
     def having(self, sids: Iterable[str]) -> Counter[str]:
@@ -172,6 +183,17 @@ class GuestRow:
     used: int = field(default=0, compare=False)
     """The bytes of its memory that are in use; 0 if that isn't reported."""
     cpus: float = field(default=0.0, compare=False)
+
+
+@dataclass(frozen=True, slots=True)
+class GuestState:
+    """GET /nodes/NODE/TYPE/VMID/status/current."""
+
+    status: str
+    uptime: int
+    """Seconds since its process began."""
+    agent: bool
+    """Whether a VM's configuration enables the guest agent."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -292,6 +314,8 @@ class BackupJob:
     id: str
     begins: float
     """When it runs next (epoch s)."""
+    storage: str = field(default="", compare=False)
+    """Empty for the nodes' default."""
 
     def __str__(self) -> str:
         return f"{self.id} at {datetime.fromtimestamp(self.begins, UTC):%H:%M} UTC"
@@ -394,22 +418,28 @@ class Cluster:
         return once(((row.name("name"), row.word("ip")) for row in rows), f"GET {path}")
 
     def manager(self, deadline: Deadline | None = None, at: str | None = None) -> Manager:
-        """Return the HA manager's status."""
+        """Return the HA manager's status, without nodes that were removed from the cluster.
+
+        HA lists those as ``gone`` for an hour, and their requests for ever. An LRM that never wrote a status has at
+        most a mode. A cluster that never had an HA resource has only an empty ``node_status`` (pve-ha-manager 5.2:
+        NodeStatus.pm; Config.pm, read_lrm_status; API2/HA/Status.pm).
+        """
         path = "/cluster/ha/status/manager_status"
         reply = self._api.get(path, deadline=deadline, at=at)
         body = an_object(reply.value, f"GET {path}")
         status = body.part("manager_status")
         states = status.part("node_status")
-        nodes = {name: states.word(name) for name in states.values}
+        nodes = {name: states.word(name) for name in states.values if states.word(name) != "gone"}
+        master = status.word("master_node", "")
         lrms = {
             name: Lrm(row.word("state"), row.word("mode", ""), row.count("timestamp"))
             for name, row in body.part("lrm_status").parts()
-            if row.values  # a new LRM hasn't written its status yet
+            if row.values.keys() - {"mode"} and states.values.get(name) != "gone"
         }
+        requests = status.part("node_request").parts()
         return Manager(
-            master=status.word("master_node", ""),
-            # a cluster that never had an HA resource has no manager, and so no timestamp
-            timestamp=status.count("timestamp") if status.values else 0,
+            master=master,
+            timestamp=status.count("timestamp", None if master or states.values else 0),
             nodes=nodes,
             services={
                 sid: Service(
@@ -424,7 +454,7 @@ class Cluster:
             quorate=body.part("quorum", needed=True).truth("quorate"),
             asked=_asked(reply),
             maintenance=frozenset(
-                [name for name, row in status.part("node_request").parts() if row.truth("maintenance", False)]
+                [name for name, row in requests if name in nodes and row.truth("maintenance", False)]
                 + [name for name, state in nodes.items() if state == "maintenance"]
                 + [name for name, lrm in lrms.items() if lrm.mode == "maintenance"]
             ),
@@ -451,9 +481,14 @@ class Cluster:
 
     def guest_status(self, sid: str, node: str, deadline: Deadline | None = None) -> str:
         """Return ``running``, ``stopped``, ``paused`` or ``io-error``, as the guest's own node sees it now."""
-        status = self._object(_guest_path(sid, node, "status", "current"), deadline)
-        qemu_state = status.word("qmpstatus", "")
-        return qemu_state if qemu_state in ("paused", "io-error") else status.word("status")
+        return self.guest_state(sid, node, deadline).status
+
+    def guest_state(self, sid: str, node: str, deadline: Deadline | None = None) -> GuestState:
+        """Return the guest's state, as its own node sees it now (qemu-server, API2/Qemu.pm, vm_status)."""
+        row = self._object(_guest_path(sid, node, "status", "current"), deadline)
+        qemu_state = row.word("qmpstatus", "")
+        status = qemu_state if qemu_state in ("paused", "io-error") else row.word("status")
+        return GuestState(status, row.count("uptime", 0), row.truth("agent", False))
 
     def guests_on(self, node: str, deadline: Deadline | None = None) -> dict[str, str]:
         """Return whether each guest of that node is ``running`` or ``stopped``, as the node itself sees it now."""
@@ -699,7 +734,7 @@ class Cluster:
     def backup_jobs(self, deadline: Deadline | None = None) -> tuple[BackupJob, ...]:
         """Return the backup jobs that are switched on and have a next run (pve-manager, PVE/API2/Backup.pm)."""
         return tuple(
-            BackupJob(row.word("id"), row.number("next-run"))
+            BackupJob(row.word("id"), row.number("next-run"), row.word("storage", ""))
             for row in self._rows("/cluster/backup", deadline)
             if row.truth("enabled", True) and row.values.get("next-run") is not None
         )

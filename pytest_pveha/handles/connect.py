@@ -320,6 +320,7 @@ def probed(sid: str, probes: Sequence[Probe], folder: Path) -> Guest:
         clients=clients,
         hosts=tuple(Host(probe.icmp.host, moved) for probe in probes if probe.icmp),
         agent=any(probe.agent for probe in probes),
+        process=any(probe.process for probe in probes),
         moved=moved,
     )
 

@@ -54,13 +54,20 @@ class Guest:
     """The folder in the guest for those writes."""
     agent: bool = False
     """Whether the guest agent is probed, too."""
+    process: bool = False
+    """Whether its node is asked if its process runs."""
     moved: dict[str, str] = field(default_factory=dict, compare=False, repr=False)
     """Host in the inventory → the address that the guest got instead during the run. Its probes share this."""
 
     @property
     def asked_slowly(self) -> bool:
         """Return whether the guest has probes that take longer than a connection attempt."""
-        return self.agent or bool(self.hosts) or self.served_slowly
+        return self.agent or self.process or bool(self.hosts) or self.served_slowly
+
+    @property
+    def on_network(self) -> bool:
+        """Return whether a probe reaches the guest over its network."""
+        return bool(self.probes or self.hosts) or self.served_slowly
 
     @property
     def served_slowly(self) -> bool:

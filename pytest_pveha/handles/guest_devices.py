@@ -10,13 +10,9 @@ from pytest_pveha.handles.guest_paths import HostPath, host_paths, passed_throug
 from pytest_pveha.handles.processor_types import inherited_features, needed_features
 
 _DRIVE = re.compile(r"(?:scsi|virtio|sata|ide|mp)\d+|efidisk0|tpmstate0|rootfs")
-_DEVICE = re.compile(r"hostpci\d+|usb\d+|dev\d+")
+_DEVICE = re.compile(r"hostpci\d+|usb\d+")
 _PORT = re.compile(r"(?:serial|parallel)\d+")
 """Ports of the node, or ``socket``, which any node can make (qemu-server 9.2.6, check_local_resources)."""
-_EVERYWHERE = frozenset(
-    {"/dev/net/tun", "/dev/fuse", "/dev/kvm", "/dev/null", "/dev/zero", "/dev/random", "/dev/urandom"}
-)
-"""Devices that the kernel of every node has."""
 _CARD = re.compile(r"net\d+")
 _MAPPED = re.compile(r"(?P<kind>hostpci|usb|virtiofs)\d+")
 _KINDS = {"hostpci": "pci", "usb": "usb", "virtiofs": "dir"}
@@ -104,8 +100,7 @@ def hardware(config: Mapping[str, str], raw: Iterable[tuple[str, str]] = ()) -> 
             if name := named.get("mapping") or named.get("dirid") or (first if by["kind"] == "virtiofs" else ""):
                 mapped.add((_KINDS[by["kind"]], name))
         if _DEVICE.fullmatch(key):
-            named_everywhere = first.removeprefix("path=") in _EVERYWHERE or first in ("spice", "host=spice")
-            if "mapping" not in options and not first.startswith("mapping=") and not named_everywhere:
+            if "mapping" not in options and not first.startswith("mapping=") and first not in ("spice", "host=spice"):
                 devices.append(f"{key}: {first}")
         elif _PORT.fullmatch(key):
             if first != "socket":

@@ -42,6 +42,10 @@ _SYSTEM = (
 """Each node has its own of these, and no guest keeps its data there."""
 _VOLATILE = ("/run/", "/var/run/", "/tmp/", "/dev/shm/", "/sys/bus/mdev/")
 """What is here is gone after a boot, so a hook may create it before each start."""
+_EVERYWHERE = frozenset(
+    {"/dev/net/tun", "/dev/fuse", "/dev/kvm", "/dev/null", "/dev/zero", "/dev/random", "/dev/urandom"}
+)
+"""Devices that the kernel of every node has."""
 _PASSED_THROUGH = re.compile(r"vfio-pci,.*\bhost=|usb-host\b")
 _ELSEWHERE = frozenset({"nfs", "nfs4", "cifs", "smb3", "autofs", "ceph", "ocfs2", "gfs2", "tmpfs"})
 """File systems that keep no data on a disk of the node. So do those of FUSE: pmxcfs, GlusterFS, sshfs."""
@@ -84,6 +88,10 @@ def passed_through(arguments: str) -> list[str]:
 
 def _of_settings(config: Mapping[str, str]) -> Iterator[HostPath]:
     """Yield what the node's kernel must offer for a setting, by the file that shows it."""
+    for key in sorted(key for key in config if re.fullmatch(r"dev\d+", key)):  # a container gets it by its path
+        for part in config[key].split(","):
+            if (path := part.removeprefix("path=")).startswith("/dev/") and path not in _EVERYWHERE:
+                yield HostPath(path, key)
     if config.get("numa") == "1":
         for key in sorted(key for key in config if re.fullmatch(r"numa\d+", key)):
             bound = re.search(r"\bhostnodes=([\d;-]+)", config[key])

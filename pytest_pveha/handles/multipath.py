@@ -67,6 +67,8 @@ class Path:
     """Fibre Channel: the WWPN of the array's port."""
     in_use: bool = True
     """Whether it is in the group of paths that gets the requests."""
+    standby: bool = False
+    """Whether it leads to a standby controller, which refuses requests until it takes over."""
 
     @property
     def port(self) -> str:
@@ -226,7 +228,7 @@ def _path(row: dict[str, Any], sessions: Mapping[str, Session], *, in_use: bool)
     session = sessions.get(row["dev"])
     works = row["dm_st"] == "active" and row["chk_st"] in _WORKS and (session is None or session.logged_in)
     hba, port = (str(row[key]) if str(row.get(key)).startswith("0x") else "" for key in ("host_wwpn", "target_wwpn"))
-    return Path(row["dev"], works, session, hba, port, in_use)
+    return Path(row["dev"], works, session, hba, port, in_use, row["chk_st"] == "ghost")
 
 
 def _queueing(row: dict[str, Any], polling: str) -> tuple[float, str]:

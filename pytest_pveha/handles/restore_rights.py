@@ -82,4 +82,4 @@ def only_root(settings: Mapping[str, str]) -> list[str]:
     """Return the keys that only root@pam may restore, not even with one of its API tokens."""
     if "rootfs" in settings:
         return sorted(key for key, value in settings.items() if re.fullmatch(r"mp\d+", key) and _FOREIGN.match(value))
-    return sorted(device.partition(":")[0] for device in hardware(settings).devices if not device.startswith("dev"))
+    return sorted(device.partition(":")[0] for device in hardware(settings).devices)

@@ -12,10 +12,11 @@ from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.node import Node
 
-_OF_GUESTS = frozenset({"tun", "veth"})
-"""Kinds of the links by which guests are plugged into a bridge."""
-_UNKNOWN = frozenset({"openvswitch"})
-"""Kinds of links whose cards ip(8) doesn't show."""
+_NICS = frozenset({"", "dsa", "ipoib"})
+"""Kinds of links that are hardware. The ports of an embedded switch and of InfiniBand have a kind too."""
+_WITH_PORTS = frozenset({"bond", "team", "bridge"})
+_ON_A_LINK = frozenset({"vlan", "macvlan", "ipvlan", "macsec"})
+"""Of any other kind, such as a tunnel, a guest's port or Open vSwitch, ip(8) doesn't show the NICs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,11 +46,9 @@ class Wiring:
 
     def cards(self, name: str) -> frozenset[str]:
         """Return the NICs below a bond, bridge or VLAN; the NIC itself if it is one; nothing if that isn't shown."""
-        if not name or self.kind(name) in _UNKNOWN | _OF_GUESTS:
-            return frozenset()
-        if self.kind(name) in ("bond", "bridge", "vlan"):
-            return frozenset[str]().union(*map(self.cards, self._below(name)))
-        return frozenset({name})
+        if below := self._below(name):
+            return frozenset[str]().union(*map(self.cards, below))
+        return frozenset({name} if name not in ("", "lo") and self.kind(name) in _NICS else ())
 
     def cards_at(self, address: str) -> frozenset[str]:
         """Return the NICs that carry that address of the node; nothing if that isn't shown."""
@@ -62,9 +61,13 @@ class Wiring:
         return next(iter(every)) if len(every) == 1 and all(over) else ""
 
     def cards_alone(self) -> dict[str, str]:
-        """Return the bridges that go over one NIC alone, each with that NIC."""
+        """Return the bridges that go over one NIC alone, each with that NIC.
+
+        Those on a VLAN of another bridge, as SDN makes them, are left out: that one has the NIC.
+        """
         bridges = [name for name in self.links if self.kind(name) == "bridge"]
-        return {name: next(iter(over)) for name in bridges if len(over := self.cards(name)) == 1}
+        stacked = {name for name in bridges if set(self._all_below(name)).intersection(bridges)}
+        return {name: min(over) for name in bridges if name not in stacked and len(over := self.cards(name)) == 1}
 
     def bonds(self, name: str) -> dict[str, str]:
         """Return the bonds that the link is or goes over, each with its mode; the mode is empty if it isn't shown."""
@@ -74,9 +77,13 @@ class Wiring:
         return {bond: mode for below in self._below(name) for bond, mode in self.bonds(below).items()}
 
     def _below(self, name: str) -> list[str]:
-        if self.kind(name) == "vlan":
-            return [str(self.links[name].get("link", ""))]
-        return [port for port, row in self.links.items() if row.get("master") == name]
+        row, kind = self.links.get(name, {}), self.kind(name)
+        if kind in _ON_A_LINK or (kind == "ipoib" and row.get("link")):
+            return [str(row.get("link") or "")]
+        return [port for port, row in self.links.items() if kind in _WITH_PORTS and row.get("master") == name]
+
+    def _all_below(self, name: str) -> list[str]:
+        return [link for below in self._below(name) for link in (below, *self._all_below(below))]
 
 
 def wiring(node: Node, deadline: Deadline | None = None) -> Wiring:

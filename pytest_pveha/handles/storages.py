@@ -7,17 +7,21 @@ an iSCSI record only applies from the next login on (iscsiadm(8), -o update).
 from __future__ import annotations
 
 import re
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
 from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.handles.backups import Backup, Backups
 from pytest_pveha.handles.json_reply import JsonObject, once, some_rows
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote
+from pytest_pveha.inventory.storage import Backup as BackupBlock
 from pytest_pveha.wire.pve_api import PveApi, api_path
 
-NFS, ISCSI, LVM = "nfs", "iscsi", "lvm"
+NFS, ISCSI, LVM, PBS = "nfs", "iscsi", "lvm", "pbs"
 SERVED: Final = {NFS: 2049, ISCSI: 3260}
 """Storage types whose data one machine provides to all nodes, with their default TCP ports."""
 
@@ -64,6 +68,10 @@ class Defined:
     def may_be_on_san(self) -> bool:
         """Return whether it is iSCSI, or shared LVM. Only the nodes know what is below that."""
         return not self.disabled and (self.type == ISCSI or (self.type == LVM and self.shared))
+
+    @property
+    def takes_backups(self) -> bool:
+        return not self.disabled and (self.type == PBS or "backup" in self.content)
 
     def on(self, node: str) -> bool:
         """Return whether that node has the storage."""
@@ -151,6 +159,21 @@ class Storages:
         itself = node if any(endpoint.name == node for endpoint in self._api.endpoints) else None
         rows = some_rows(self._api.get(path, deadline=deadline, at=itself).value, f"GET {path}")
         return once(((row.word("storage"), _found(row)) for row in rows), f"GET {path}")
+
+    def backups(self, storage: str) -> Backups:
+        """Return the handle of the backups on that storage."""
+        return Backups(self._api, BackupBlock.model_construct(storage=storage))
+
+    def backups_on(self, storage: Defined, nodes: Iterable[str], deadline: Callable[[], Deadline]) -> list[Backup]:
+        """Return the backups that these nodes list there, newest first. Of a shared storage, one answer is enough."""
+        backups, having = self.backups(storage.name), [node for node in nodes if storage.on(node)]
+        if not storage.shared:
+            found = [backup for node in having for backup in backups.every(node, deadline())]
+            return sorted(found, key=lambda backup: -backup.taken)
+        for node in having[:-1]:
+            with suppress(SiteError):
+                return list(backups.every(node, deadline()))
+        return list(backups.every(having[-1], deadline())) if having else []
 
     def pools(self, node: str, deadline: Deadline | None = None) -> dict[str, str]:
         """Return the health of each ZFS pool of that node (zpoolprops(7)): GET /nodes/{node}/disks/zfs."""
@@ -243,7 +266,7 @@ def _defined(row: JsonObject) -> Defined:
     return Defined(
         name=row.word("storage"),
         type=row.word("type"),
-        shared=row.truth("shared", False),
+        shared=row.truth("shared", False) or row.word("type") == PBS,
         content=_content(row),
         nodes=frozenset(row.word("nodes", "").split(",")) - {""},
         disabled=row.truth("disable", False),

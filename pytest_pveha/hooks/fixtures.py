@@ -20,6 +20,9 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage_server import Served
 from pytest_pveha.handles.storage_server import served as served_storage
+from pytest_pveha.hooks.selected_tests import suite_tests
+from pytest_pveha.passes import one_pass
+from pytest_pveha.planning.preview import before_a_test, judging_with
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.run.current import open_run
 from pytest_pveha.run.interlock_check import interlock_check
@@ -30,13 +33,17 @@ from pytest_pveha.scenario.guest_homes import Homes, homes_of
 from pytest_pveha.scenario.objectives import Objectives
 from pytest_pveha.scenario.operator import Operator, Procedure, Step
 from pytest_pveha.scenario.policies import Policy, policy_of
-from pytest_pveha.scenario.roles import cast_side, leaders
+from pytest_pveha.scenario.roles import LED, cast_side, is_single, leaders
+from pytest_pveha.scenario.ruled_out import skip_for
 from pytest_pveha.scenario.scenario import Scenario
 from pytest_pveha.scenario.site_ceph import SiteCeph
 from pytest_pveha.scenario.site_guests import SiteGuests
 from pytest_pveha.scenario.site_nodes import SiteNodes
 from pytest_pveha.scenario.site_ring import SiteRing
-from pytest_pveha.selection.suite_test import LOST, suite_test
+from pytest_pveha.scenario.target_needs import ha_guests
+from pytest_pveha.selection.suite_test import SuiteTest, suite_test
+from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.left_out import MASTER_NOT_MOVED
 
 Value = TypeVar("Value")
 
@@ -205,36 +212,46 @@ def pair(nodes: SiteNodes, pytestconfig: pytest.Config) -> tuple[Node, Node]:
 
 
 def _cast(site: Site, config: pytest.Config, request: pytest.FixtureRequest) -> tuple[str, ...]:
-    """Return the nodes that play the test's role, and put them on record."""
-    cast = _as_before(request, "cast", lambda: _choose(site, request))
+    """Return the nodes that play the test's role, and put them on record; skip the test if they don't suit it."""
     test = suite_test(request.node)
     assert test is not None
+    cast, unsuited = _as_before(request, "cast", lambda: _choose(site, test, request))
     run = open_run(config)
     run.begin(test.id, test.title, run.expected, {str(request.param): ", ".join(cast)})
+    if why := unsuited.get(test.id):
+        raise skip_for(why)
     return cast
 
 
-def _choose(site: Site, request: pytest.FixtureRequest) -> tuple[str, ...]:
-    """Return the nodes that play the role now. If no node could play it, another node becomes CRM master first."""
+def _choose(
+    site: Site, test: SuiteTest, request: pytest.FixtureRequest
+) -> tuple[tuple[str, ...], dict[str, Finding | None]]:
+    """Return the nodes that play the role now, and for each test that gets them why it is skipped there, if it is.
+
+    Another node becomes CRM master first if that gives the role to a node that suits better.
+    """
     role: str = request.param
-    manager = site.cluster.leading()
-    names, rooms, master = site.nodes.names, site.layout.rooms, manager.master
-    busy = manager.having(site.guests.sids)
-    needed = busy if LOST & {*request.fixturenames} else {}
-    if "procedure" in request.fixturenames and (replication := open_run(request.config).declared.model.replication):
+    run, manager = open_run(request.config), site.cluster.leading()
+    known, judging = before_a_test(run), judging_with(test, suite_tests(request.session.items))
+    names, rooms, master, fit = site.nodes.names, site.layout.rooms, manager.master, known.fits(judging)
+    busy, needed = manager.having(site.guests.sids), None
+    if "procedure" in request.fixturenames and (replication := run.declared.model.replication):
         needed = manager.having(replication.guests)  # the runbook is about the loss of their room
-    if to := leaders(role, names, master, needed, rooms):
-        reason = f"{master}, {_WRONG_MASTER[role]}"
-        master = _make_master(site.nodes.only(*(site.nodes[name] for name in to)), site, request, reason)
-    test = suite_test(request.node)
-    families = test.declared.families if test is not None and test.declared is not None else ()
-    earlier = open_run(request.config).cast
-    of = "" if test is None else test.of_all_roles
-    cast = cast_side(role, names, master, busy, rooms, earlier.hits(of, families))
-    if cast is None:
-        raise SiteError(f"no node of the inventory plays {role}; the CRM master is {master or '(none)'}")
-    earlier.note(of, families, cast)
-    return cast
+    with one_pass(site.clock):
+        to = leaders(role, names, master, needed or {}, rooms, fit)
+    unmoved = None
+    if to:
+        unmoved = _make_master(site.nodes.only(*(site.nodes[name] for name in to)), request)
+        master = site.cluster.leading().master
+    families = test.declared.families if test.declared is not None else ()
+    with one_pass(site.clock):
+        cast = cast_side(role, names, master, busy, rooms, run.cast.hits(test.of_all_roles, families), fit)
+        if unmoved and (role not in LED or (ha_guests in test.needs and cast and known.lacks(ha_guests, cast[0]))):
+            raise skip_for(MASTER_NOT_MOVED(master, role=role, why=unmoved))
+        if cast is None:
+            raise SiteError(f"no node of the inventory plays {role}; the CRM master is {master or '(none)'}")
+        run.cast.note(test.of_all_roles, families, cast)
+        return cast, {one.id: known.skips(one, cast[0]) for one in judging if is_single(role)}
 
 
 def _as_before(request: pytest.FixtureRequest, name: str, compute: Callable[[], Value]) -> Value:
@@ -243,34 +260,19 @@ def _as_before(request: pytest.FixtureRequest, name: str, compute: Callable[[], 
     return compute() if event is None else event.once(name, compute)
 
 
-_WRONG_MASTER = {
-    "room-with-master": "the tiebreaker, and so in neither of the two rooms",
-    "other-room": "in the room whose loss the runbook describes",
-    "crm-master": "which has no HA guest of the inventory",
-    "other-1": "which alone has HA guests of the inventory",
-}
-"""Role → why no node can play it while this node is CRM master."""
-
-
-def _make_master(to: Nodes, site: Site, request: pytest.FixtureRequest, old: str) -> str:
-    """Make one of these nodes CRM master and return its name; skip the test if that is impossible or not allowed.
-
-    Args:
-        old: the present master, and what is wrong with it.
-    """
+def _make_master(to: Nodes, request: pytest.FixtureRequest) -> str | None:
+    """Make one of these nodes CRM master; return why that is impossible or not allowed, if it is."""
     whole, in_event = open_run(request.config), happening(request) is not None
     # the fixture run of a test that judges an event can only claim, and the event needs its victim first
     run: Scenario = whole.run(request.getfixturevalue("objectives")) if in_event else request.getfixturevalue("run")
+    refused = None
     try:
         run.hand_over(to)
     except (UnsafeTarget, PreflightRefused, SiteError) as error:
-        pytest.skip(
-            f"not proven: the CRM master is {old}, and it was not moved: {error}. To move it, type there `systemctl "
-            "stop pve-ha-crm`, and `systemctl start pve-ha-crm` once `ha-manager status` names another master"
-        )
+        refused = str(error)
     if in_event:
         whole.finish()
-    return site.cluster.leading().master
+    return refused
 
 
 # --- what the victim must have: a plan reads these fixtures, too ----------------------------------------------------
@@ -279,24 +281,13 @@ def _make_master(to: Nodes, site: Site, request: pytest.FixtureRequest, old: str
 @pytest.fixture
 def lost(site: Site, guests: Guests, victim: Node, request: pytest.FixtureRequest) -> Guests:
     """The HA guests that run on ``victim`` before it is broken. There may be none."""
-
-    def on_victim() -> Guests:
-        services = site.cluster.manager().services
-        return Guests(guest for guest in guests if guest.sid in services and services[guest.sid].node == victim.name)
-
-    return _as_before(request, "lost", on_victim)
+    return _as_before(request, "lost", lambda: SiteGuests(site, guests).placed_on(victim))
 
 
 @pytest.fixture
-def residents(site: Site, lost: Guests, victim: Node) -> Guests:
+def residents(site: Site, guests: Guests, lost: Guests, victim: Node) -> Guests:
     """The HA guests that run on ``victim`` before it is broken. The test is skipped if there are none."""
-    if not lost:
-        manager = site.cluster.manager()
-        # nodes with HA guests are chosen first, so each of them has its turn in another instance of this test
-        if manager.having(site.guests.sids) and not manager.at_work(victim.name):
-            pytest.skip(f"not applicable: {victim.name} runs no HA guest, so HA has nothing to recover from it")
-        pytest.skip(f"not proven: no HA guest of the inventory runs on {victim.name}")
-    return lost
+    return lost or SiteGuests(site, guests).residents_of(victim)
 
 
 @pytest.fixture

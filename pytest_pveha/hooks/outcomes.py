@@ -3,29 +3,29 @@
 from __future__ import annotations
 
 from collections.abc import Generator, Mapping
+from dataclasses import replace
 from typing import Any, TypeGuard
 
 import pytest
 
 from pytest_pveha.errors import PreflightRefused, PvehaError, SiteError
-from pytest_pveha.faults.safety.dry_run import DryRun
 from pytest_pveha.hooks.interruptions import Interruptions
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.selected_tests import SelectedTests, suite_tests
 from pytest_pveha.hooks.terminal_prompt import Prompt
-from pytest_pveha.observe.observer import Observer
+from pytest_pveha.passes import one_pass
 from pytest_pveha.planning.decision import Decision, Knowledge
 from pytest_pveha.planning.pace import Pace
-from pytest_pveha.planning.preflights import Preflights
-from pytest_pveha.planning.preview import Estimate, foresee, seconds_of, subject_of
+from pytest_pveha.planning.preview import Estimate, before_a_test, foresee, seconds_of, subject_of
 from pytest_pveha.record.kinds import PlanLine
 from pytest_pveha.report.junit import message, properties
 from pytest_pveha.report.words import role
 from pytest_pveha.run.current import OPEN_RUN
 from pytest_pveha.run.ending import Ending, class_name, finish
 from pytest_pveha.run.first_loss import is_first_loss, refused
-from pytest_pveha.run.plan import candidates, found_scene
+from pytest_pveha.run.plan import candidates
 from pytest_pveha.run.run import Run
+from pytest_pveha.scenario.ruled_out import skip_for
 from pytest_pveha.selection.hazards import Result
 from pytest_pveha.selection.suite_test import SuiteTest, suite_test
 from pytest_pveha.terms.finding import Finding, carrying, in_words
@@ -161,7 +161,7 @@ class Outcomes:
             self._progress.line(f"{left} test{'s' * (left > 1)} will be refused or skipped{rest}")
 
     def _refuse(self, run: Run, test: SuiteTest, takes: float) -> None:
-        """Raise as ``Run.refuse_destructive`` does, or PreflightRefused if the test can't run on any of its nodes."""
+        """Raise as ``Run.refuse_destructive`` does, or if the test is skipped or refused on all of its targets."""
         run.guard.endangered = ()
         try:
             run.refuse_destructive(takes)
@@ -172,22 +172,16 @@ class Outcomes:
         self._foresee(run, test)
         known = self._knowledge(run)
         targets = candidates(run.declared, known.scene, subject_of(test))
-        if why := known.decide(test, targets, self._judged).refused:
+        with one_pass(run.clock):
+            decision = known.decide(test, targets, self._judged)
+        if decision.skipped:
+            raise skip_for(*decision.skipped)
+        if why := decision.refused:
             raise carrying(PreflightRefused(in_words(why, len(why))), *why)
         run.guard.endangered = known.stops(test, self._judged)
 
     def _knowledge(self, run: Run) -> Knowledge:
-        ask = DryRun(run.observer, run.guard.terms).objections
-        return Knowledge(
-            run.declared,
-            run.asked.history,
-            found_scene(run.declared, run.found),
-            run.guard.gate,
-            ask,
-            preflights=Preflights(Observer(run.site, lambda kind, data: None), ask).refusals,
-            running=True,
-            keep_going=self._keeps_going(run),
-        )
+        return replace(before_a_test(run), keep_going=self._keeps_going(run))
 
     def _tell_cancelled(self, run: Run, test: SuiteTest) -> None:
         """Say which later tests the result of this one stops, and why."""

@@ -8,7 +8,7 @@ from functools import cached_property
 from itertools import pairwise
 from math import ceil
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 import pytest
 
@@ -17,19 +17,22 @@ from pytest_pveha.errors import PvehaError
 from pytest_pveha.history import History, history, plain
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.unsafe_plugins import ONE_BY_ONE
-from pytest_pveha.inventory import InventoryFile, parse_duration
+from pytest_pveha.inventory import InventoryFile, grants, parse_duration
 from pytest_pveha.inventory.people import OPTIONAL_KINDS
+from pytest_pveha.planning.guests import guests_asked
 from pytest_pveha.planning.pace import Pace, read_pace
 from pytest_pveha.planning.preview import only_plans, seconds_of, to_prove, unconsented
 from pytest_pveha.run.folder import reports
 from pytest_pveha.run.read_only import visited
 from pytest_pveha.run.run_plan import Plan
-from pytest_pveha.selection import covering, preset, rest
+from pytest_pveha.scenario.roles import place_of
+from pytest_pveha.scenario.target_needs import backup
+from pytest_pveha.selection import covering, one_node, preset, rest
 from pytest_pveha.selection.order import in_order, nights
 from pytest_pveha.selection.random_tests import Draw, step_of
-from pytest_pveha.selection.rotation import guests_in_turn, restores_in_turn
-from pytest_pveha.selection.suite_files import every_test, installed_id
-from pytest_pveha.selection.suite_test import SuiteTest, suite_test, uses_our
+from pytest_pveha.selection.rotation import Suits, guests_in_turn, restores_in_turn
+from pytest_pveha.selection.suite_files import every_test, installed_id, parametrised_again
+from pytest_pveha.selection.suite_test import NODE_OPTION, SuiteTest, needs_of, suite_test, uses_our
 from pytest_pveha.selection.targets import PARAMETRISED, ROLES, left_out, targets
 from pytest_pveha.selection.waivers import refusal, without_test
 from pytest_pveha.terms import left_out as why
@@ -53,7 +56,7 @@ def suite_tests(items: list[pytest.Item]) -> list[SuiteTest]:
 
 
 class SelectedTests:
-    """Parametrises and selects the suite tests. Only ``--pveha-within`` contacts the site for that."""
+    """Parametrises and selects the suite tests. It reads the site only to choose guests and for ``--pveha-within``."""
 
     def __init__(self, config: pytest.Config, inventory: InventoryFile | None, progress: Progress) -> None:
         self._config = config
@@ -74,6 +77,8 @@ class SelectedTests:
         self._covered: list[dict[str, Any]] = []
         self._not_granted: list[dict[str, Any]] = []
         self._later: list[dict[str, Any]] = []
+        self._unsuited: dict[str, set[str]] = {}
+        """A test's id without its target → the guests that were found to lack what it needs."""
         self._every_target = False
         """Whether tests get the targets of the widest scope."""
 
@@ -93,6 +98,10 @@ class SelectedTests:
     def _only_lists(self) -> bool:
         return bool(self._config.option.collectonly) and not only_plans(self._config)
 
+    @property
+    def _may_ask(self) -> bool:
+        return not self._only_lists and not self._config.getoption("--pveha-no-connect")
+
     # --- collecting --------------------------------------------------------------------------------------------
 
     def pytest_generate_tests(self, metafunc: pytest.Metafunc) -> None:
@@ -103,15 +112,41 @@ class SelectedTests:
         every = self._every_target or (self.scope == "covering" and covering.EVENT in metafunc.fixturenames)
         names = targets(self._inventory, "all" if every else self.scope, roles) if self._inventory else {}
         if self._inventory is not None and not every and self.scope != "all" and uses_our(metafunc, "guest"):
-            named = [*self._config.args, *(name for name in self._rest or () if metafunc.definition.name in name)]
-            typed = " ".join([self._config.option.keyword, *(str(word).partition("::")[2] for word in named)])
-            history = History() if self._only_lists else self._history
-            model, test = self._inventory.model, metafunc.definition.nodeid
-            restores = restores_in_turn(model, test, history, typed) if uses_our(metafunc, "protected") else None
-            names["guest"] = restores or guests_in_turn(model.ha_guests, test, history, typed)
+            unsuited = self._unsuited.get(metafunc.definition.nodeid, set())
+            names["guest"] = self._guests(metafunc.definition, lambda sid: sid not in unsuited)
+        if self._inventory is not None and uses_our(metafunc, "node") and not self._every_target:
+            names["node"] = self._nodes(metafunc.definition, self._inventory) or names["node"]
         for fixture in PARAMETRISED:
             if uses_our(metafunc, fixture):
                 metafunc.parametrize(fixture, names.get(fixture, []), indirect=True)
+
+    def _guests(self, function: pytest.Function, suits: Suits) -> list[str]:
+        """Return the guests whose turn it is, of those that the consent grants and that suit."""
+        inventory, test = self._inventory, function.nodeid.partition("[")[0]
+        assert inventory is not None
+        named = [*self._config.args, *(name for name in self._rest or () if function.originalname in name)]
+        typed = " ".join([self._config.option.keyword, *(str(word).partition("::")[2] for word in named)])
+        history = History() if self._only_lists else self._history
+
+        def may(sid: str) -> bool:
+            return grants(inventory, target=sid) and suits(sid)
+
+        restores = (
+            restores_in_turn(inventory.model, test, history, typed, may) if backup in needs_of(function) else None
+        )
+        return restores or guests_in_turn(inventory.model.ha_guests, test, history, typed, may)
+
+    def _nodes(self, function: pytest.Function, inventory: InventoryFile) -> list[str]:
+        """Return the nodes of a destructive test, if they aren't those of the scope.
+
+        Only the site tells which nodes have what a test needs, so such a test gets all that the consent grants.
+        """
+        if function.get_closest_marker("readiness"):
+            return []
+        if only := self._config.getoption(NODE_OPTION):
+            return [only] if only in inventory.model.nodes else []
+        choosy = self.scope != "all" and any(need.of == "node" for need in needs_of(function))
+        return [name for name in inventory.model.nodes if choosy and grants(inventory, target=name)]
 
     def pytest_pycollect_makemodule(self, module_path: Path, parent: pytest.Collector) -> pytest.Module | None:
         """Give the tests of installed suites the same ids however they are asked for.
@@ -136,6 +171,8 @@ class SelectedTests:
         _ = self._rest  # a wrong folder is an error of the command line
         self._interpret(config, items)
         result = yield
+        self._keep_node(items)
+        self._take_suitable_guests(items)
         self._keep_preset(items)
         self._leave_out_not_granted(items)
         self._leave_out_unprovable(items)
@@ -170,6 +207,43 @@ class SelectedTests:
             test.item.get_closest_marker("flaky") for test in tests
         ):
             raise pytest.UsageError(f"{ONE_BY_ONE}; take away the mark flaky (it would break the site again)")
+
+    def _keep_node(self, items: list[pytest.Item]) -> None:
+        """Remove the destructive tests that aren't about the node of ``--pveha-node``."""
+        if (name := self._config.getoption(NODE_OPTION)) and self._inventory is not None:
+            tests = one_node.outside(suite_tests(items), name, list(self._inventory.model.nodes))
+            self._later += [test.row(why.OTHER_NODE(node=name)) for test in tests]
+            removed = {test.item for test in tests}
+            items[:] = [item for item in items if item not in removed]
+
+    def _take_suitable_guests(self, items: list[pytest.Item]) -> None:
+        """Replace the guests that lack what their selected tests need by the next ones in turn that have it."""
+        functions: dict[str, list[SuiteTest]] = {}
+        for test in suite_tests(items):
+            if "guest" in test.params and any(need.of == "guest" for need in test.needs):
+                functions.setdefault(test.id.partition("[")[0], []).append(test)
+        inventory = self._inventory
+        if inventory is None or self.scope == "all" or not self._may_ask:
+            return
+        with suppress(PvehaError), guests_asked(inventory) as has:  # the plan or the run says what is wrong
+            for name, tests in functions.items():
+                function, unsuited = cast("pytest.Function", tests[0].item), set[str]()
+
+                def suits(sid: str, test: SuiteTest = tests[0], unsuited: set[str] = unsuited) -> bool:
+                    unsuited.update([] if has(test.needs, sid) else [sid])
+                    return sid not in unsuited
+
+                before = self._guests(function, lambda sid: True)
+                if len(before) == len(inventory.model.ha_guests):
+                    continue
+                now = self._guests(function, suits)
+                if gone := [test.item for test in tests if test.params["guest"] in {*before} - {*now}]:
+                    self._unsuited[name] = unsuited
+                    new = suite_tests(parametrised_again(function))
+                    taken = [test.item for test in new if test.params["guest"] not in before]
+                    self._interpret(self._config, taken)
+                    place = items.index(gone[0])
+                    items[place:] = [*taken, *(item for item in items[place:] if item not in gone)]
 
     def _keep_preset(self, items: list[pytest.Item]) -> None:
         """Remove the destructive tests that aren't part of the preset."""
@@ -257,7 +331,7 @@ class SelectedTests:
     def _pace(self) -> Pace:
         """How long boots and migrations take on the site, if it may be asked."""
         assert self._inventory is not None
-        if not self._only_lists and not self._config.getoption("--pveha-no-connect"):
+        if self._may_ask:
             with suppress(PvehaError), visited(self._inventory) as site:  # the plan or the run says what is wrong
                 return read_pace(site)
         return Pace()
@@ -350,6 +424,12 @@ class SelectedTests:
             not_selected += [
                 why.row(f"scope: {target}", target, why.OUTSIDE_SCOPE(scope=self.scope))
                 for target in left_out(self._inventory, self.scope)
+            ]
+        if any(place_of(test.role) for test in selected):
+            not_selected += [
+                why.row(f"consent: node {name}", f"node {name}", why.NODE_NOT_GRANTED(node=name))
+                for name in self._inventory.model.nodes
+                if not grants(self._inventory, target=name)
             ]
         listed |= {row["id"] for row in not_selected}
         not_granted = {row["id"] for row in self._not_granted}

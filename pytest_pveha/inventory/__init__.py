@@ -3,7 +3,7 @@
 Importing this package loads pydantic and ruamel.yaml (about 0.2 s), so plug-in code imports it inside functions.
 """
 
-from pytest_pveha.inventory.consent import consent_refusal, consent_refusals, node_digest
+from pytest_pveha.inventory.consent import consent_refusal, consent_refusals, grants, node_digest
 from pytest_pveha.inventory.load import InventoryFile, load
 from pytest_pveha.inventory.model import Inventory
 from pytest_pveha.inventory.people import FAULT_KINDS
@@ -23,6 +23,7 @@ __all__ = [
     "Site",
     "consent_refusal",
     "consent_refusals",
+    "grants",
     "json_schema",
     "load",
     "node_digest",

@@ -92,6 +92,15 @@ def consent_refusals(
     yield from (f"{where}: consent.{reason}" for reason in reasons if reason)
 
 
+def grants(site: InventoryFile, *, target: str | None = None, fault: str | None = None) -> bool:
+    """Return whether the consent names that target and kind of fault, whatever the time. Without one, all are alike."""
+    consent = site.model.consent
+    if consent is None:
+        return True
+    named = site.simulated or not (_target_not_granted(consent, target) or _fault_not_granted(consent, fault))
+    return named and not _protected(consent, target)
+
+
 def _protected(consent: Consent, target: str | None) -> str | None:
     if target is not None and target in (*consent.never_touch.nodes, *consent.never_touch.guests):
         return f"{shown(target)} is never to be touched; choose another target"

@@ -133,6 +133,9 @@ class Consent(Block):
     simulated ones."""
     bystanders: Bystanders = ()
     """Guests outside `guests` that may go down with their node. All others protect their node."""
+    stay_down: tuple[GuestIdText, ...] = ()
+    """HA guests that may stay down until their node is back, because their rules leave them no other node. Any other
+    such guest protects its node. `pveha plan` prints this line."""
     never_touch: NeverTouch = Field(default_factory=NeverTouch)
     """Targets that no fault may reach, whatever else is allowed."""
     approval: Approval | None = None

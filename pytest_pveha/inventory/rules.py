@@ -227,9 +227,9 @@ def services_can_fail_over(inventory: Inventory) -> Iterator[InventoryFinding]:
                 (*where, "needs"), "the majority of two members is both; expected a third member, or needs: one"
             )
         for number, probe in enumerate(service.probes):
-            if probe.agent:
+            if probe.agent or probe.process:
                 yield InventoryFinding(
-                    (*where, "probes", number), "a service has no agent; expected tcp, http, icmp or command"
+                    (*where, "probes", number), f"a service has no {probe.kind}; expected tcp, http, icmp or command"
                 )
 
 
@@ -250,7 +250,7 @@ def one_of_each(inventory: Inventory) -> Iterator[InventoryFinding]:
             if len(given) != 1:
                 saw = f"has {' and '.join(given)}" if given else "is empty"
                 yield InventoryFinding(
-                    (*where, number), f"{saw}; expected exactly one of tcp, http, icmp, agent, command"
+                    (*where, number), f"{saw}; expected exactly one of tcp, http, icmp, agent, command, process"
                 )
     for name, network in inventory.networks.items():
         if (network.cidr is None) == (network.interface is None):

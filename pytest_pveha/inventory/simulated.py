@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 
@@ -77,6 +77,8 @@ class SimulatedGuest(Block):
     """Response time of its application."""
     memory: Size | None = None
     """Its memory."""
+    memory_used: Size | None = None
+    """How much of that it uses. Default: 90 % for a VM, 25 % for a container."""
     state: Literal["started", "stopped", "disabled", "ignored"] = "started"
     """Requested HA state."""
     max_restart: Annotated[int, Field(ge=0, le=1000)] | None = None
@@ -237,6 +239,8 @@ class Simulator(Block):
     """Replication jobs."""
     bonds: dict[Interface, SimulatedBond] = Field(default_factory=dict)
     """Network bonds on every node."""
+    vxlan_vnets: tuple[Interface, ...] = ()
+    """VNets of an SDN zone of type VXLAN. No guest uses them."""
     migration_bandwidth: Size = 1000 * 2**20
     """Speed of each migration, per second. A lower one shows as the datacenter's ``bwlimit``."""
     pdus: bool = False
@@ -251,6 +255,8 @@ class Simulator(Block):
     """Planted defects: `pveha sim defects` lists them. Python files define more."""
     nodes: tuple[SimulatedNode, ...] = ()
     """Nodes that differ."""
+    removed_nodes: tuple[NodeName, ...] = ()
+    """Nodes that have just been removed from the cluster. HA lists them for another hour."""
     guests: tuple[SimulatedGuest, ...] = ()
     """Guests that differ, and guests that the inventory doesn't list elsewhere."""
     bmcs: tuple[SimulatedBmc, ...] = ()
@@ -297,8 +303,9 @@ def simulator_spec(inventory: Inventory, folder: Path = Path()) -> dict[str, Any
                 "onboot": play.onboot,
                 "boot_seconds": play.boot_seconds or simulator.guest_boot_seconds,
                 "memory_bytes": play.memory or simulator.guest_memory,
+                "used_bytes": play.memory_used,
                 **_ha_of(play),
-                "probes": max(1, len(served)),
+                "probes": 0 if guest and _only_agent(guest.probes) else max(1, len(served)),
                 "tls": [at for at, probe in enumerate(served) if speaks_tls(inventory, probe)],
                 **_texts(served),
             }
@@ -312,6 +319,8 @@ def simulator_spec(inventory: Inventory, folder: Path = Path()) -> dict[str, Any
         "token_coefficient": simulator.token_coefficient,
         "merge_rounds": simulator.merge_rounds,
         "links": simulator.links,
+        "vxlan_vnets": list(simulator.vxlan_vnets),
+        "removed_nodes": [name for name in simulator.removed_nodes if name not in names],
         "two_node": simulator.two_node,
         "way_through": simulator.way_through or "",
         "qdevice": inventory.quorum_device.algorithm if inventory.quorum_device else simulator.quorum_device or "",
@@ -368,6 +377,11 @@ def simulator_spec(inventory: Inventory, folder: Path = Path()) -> dict[str, Any
 def served_probes(probes: Iterable[Probe]) -> list[Probe]:
     """Return the probes for which the simulator opens a port."""
     return [probe for probe in probes if probe.tcp or probe.http or probe.command]
+
+
+def _only_agent(probes: Sequence[Probe]) -> bool:
+    """Return whether the guest has no port that this machine reaches. One that names no probe gets a port."""
+    return bool(probes) and all(probe.agent or probe.process for probe in probes)
 
 
 def _texts(probes: Iterable[Probe]) -> dict[str, list[str]]:

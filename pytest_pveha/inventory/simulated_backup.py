@@ -21,6 +21,8 @@ class SimulatedBackup(Block):
     """Its datastore."""
     namespace: Label | None = None
     """The namespace of the cluster's backups. Default: the root namespace."""
+    others: dict[StorageId, tuple[GuestIdText, ...]] = Field(default_factory=dict)
+    """Further storages, on other namespaces of the server, each with the guests whose backups are there instead."""
     files: bool = False
     """The backups are vzdump files in a shared folder instead."""
     encrypted: bool = False
@@ -47,6 +49,7 @@ def backup_spec(inventory: Inventory, play: SimulatedBackup) -> dict[str, Any] |
         "storage": inventory.backup.storage,
         "datastore": play.datastore,
         "namespace": play.namespace or "",
+        "others": {name: [GuestId.of(sid).vmid for sid in sids] for name, sids in play.others.items()},
         "files": play.files,
         "encrypted": play.encrypted,
         "age_hours": play.age / 3600,

@@ -9,7 +9,7 @@ from typing import Annotated, Any, Literal
 from pydantic import Field
 
 from pytest_pveha.inventory.base import Block
-from pytest_pveha.inventory.values import Address, GuestIdText, NodeName, PositiveDuration, StorageId
+from pytest_pveha.inventory.values import Address, GuestIdText, NodeName, PositiveDuration, StorageId, Word
 
 
 class SimulatedStorage(Block):
@@ -31,6 +31,12 @@ class SimulatedStorage(Block):
     """SAN: the number of paths from each node, each over a NIC or HBA port of its own."""
     fibre: bool = False
     """SAN: Fibre Channel instead of iSCSI."""
+    standby: bool = False
+    """SAN: every second path leads to a standby controller, which refuses the kernel's reads at boot."""
+    nvme: bool = False
+    """SAN: NVMe over Fabrics, whose paths only the kernel knows."""
+    plugin: Word | None = None
+    """SAN: the type of a vendor's plug-in that uses the LUN instead of LVM."""
     no_path_retry: Annotated[int, Field(ge=0, le=10000)] | Literal["queue"] = 24
     """SAN: for how many checks of 5 s multipath queues without a path."""
 
@@ -76,7 +82,10 @@ def storages_spec(storages: Mapping[StorageId, SimulatedStorage]) -> list[dict[s
             "retrans": storage.retrans,
             "path_timeout": storage.path_timeout,
             "paths": storage.paths,
-            "fibre": storage.fibre,
+            "fibre": storage.fibre or storage.nvme,
+            "standby": storage.standby,
+            "nvme": storage.nvme,
+            "plugin": storage.plugin or "",
             "no_path_retry": None if storage.no_path_retry == "queue" else storage.no_path_retry,
         }
         for name, storage in storages.items()

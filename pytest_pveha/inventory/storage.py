@@ -27,6 +27,8 @@ from pytest_pveha.inventory.values import (
     TokenId,
 )
 
+MAX_AGE = 93600.0
+"""Seconds: a nightly backup, and two hours for its job."""
 OUTAGE = 60.0
 """Seconds without a working path that a controller failover is assumed to take."""
 
@@ -147,10 +149,11 @@ class Backup(Block):
     """Backups of the guests."""
 
     storage: StorageId
-    """The Proxmox VE storage with the backups: of type `pbs`, or one with vzdump files."""
+    """The Proxmox VE storage with the backups: of type `pbs`, or one with vzdump files. For a guest without a
+    recent backup there, those on other storages count and are restored."""
     tiers: tuple[Slug, ...] = ()
     """Tiers that need backups. Default: all."""
-    max_age: PositiveDuration = 93600.0
+    max_age: PositiveDuration = MAX_AGE
     """Greatest age of a guest's newest backup."""
     pbs: Pbs | None = None
     """Access to the Proxmox Backup Server. Without it, owner and verification are read from Proxmox VE."""

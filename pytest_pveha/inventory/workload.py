@@ -102,10 +102,13 @@ class Probe(Block):
     agent: Literal[True] | None = None
     """Asks the QEMU guest agent every 4 s, or runs a command in a container. Add a `tcp`, `http` or `command`
     probe, which then times the guest: an agent's replies are coarse, and stop while the API hangs."""
+    process: Literal[True] | None = None
+    """Asks the guest's node every 4 s whether its process runs. For a guest without an agent that this machine can't
+    reach: its boot isn't measured, and the run warns of that."""
 
     @property
     def kind(self) -> str:
-        """``tcp``, ``http``, ``command``, ``icmp`` or ``agent``."""
+        """``tcp``, ``http``, ``command``, ``icmp``, ``agent`` or ``process``."""
         return next(name for name in type(self).model_fields if getattr(self, name) is not None)
 
     @property
@@ -145,7 +148,7 @@ class Service(Block):
     needs: Literal["one", "majority"] = "one"
     """How many members must run: `majority` for etcd, Galera and others with a quorum."""
     probes: tuple[Probe, ...] = ()
-    """How to ask the address that its users use. Keys as in `guests`, except `agent`."""
+    """How to ask the address that its users use. Keys as in `guests`, except `agent` and `process`."""
     rto: PositiveDuration
     """Longest downtime after a fault, and after its heal."""
 

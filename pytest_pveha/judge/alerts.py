@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from pytest_pveha.judge.records import SECOND, AlertFacts, Facts, FaultRecord
 from pytest_pveha.record.kinds import NEVER, AlertLine, AlertTarget
+from pytest_pveha.terms.alerts import ONE_STORAGE, TOPICS, UPKEEP, WHOLE
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.finding import Code, Finding, define, some
 from pytest_pveha.terms.levels import Levels
@@ -224,17 +225,30 @@ class _Fault:
         target = self._target
         if target.alerts and alert.name not in target.alerts:
             return False
-        named = set(alert.subjects)
-        on_node = bool(named.intersection(target.nodes))
-        if named.intersection(target.subjects) or (on_node and target.topic in alert.topics):
-            return True
-        if target.alerts and (on_node or not named):
+        named, topics = set(alert.subjects), set(alert.topics)
+        on_node, on_target = bool(named.intersection(target.nodes)), bool(named.intersection(target.subjects))
+        if self._aside(alert):
+            return None if on_node or on_target or not named else False
+        if on_target or (on_node and target.topic in topics):
             return True
         # a neighbour may report what it misses: a link, a vote, an OSD
-        return None if on_node or not named or alert.topics else False
+        reported = not topics.isdisjoint({*TOPICS, WHOLE})
+        if target.alerts and (on_node or not named or WHOLE in topics):
+            return True
+        return None if on_node or not named or reported else False
+
+    def _aside(self, alert: AlertLine) -> str:
+        """Return what else the alert seems to be about, even if it names the target's node; empty if nothing."""
+        target, named = self._target, set(alert.subjects)
+        if UPKEEP in alert.topics and not target.alerts:
+            return "space, load or chores"
+        another = ONE_STORAGE in alert.topics or (named.intersection(target.nodes) and named.difference(target.nodes))
+        return "another storage" if target.topic == "storage" and another and named.isdisjoint(target.subjects) else ""
 
     def _doubt(self, alert: AlertLine) -> str:
         """Return why a new alert may not count; empty if it does."""
+        if aside := self._aside(alert):
+            return f"seems to be about {aside}"
         if not self._concerns(alert):
             on_node = set(alert.subjects).intersection(self._target.nodes)
             return f"names the node, but not its {self._target.topic}" if on_node else "doesn't name the target"

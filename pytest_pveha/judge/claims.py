@@ -8,8 +8,10 @@ from typing import Any, Final
 
 from pytest_pveha.errors import Inconclusive, NothingToMeasure
 from pytest_pveha.judge.measured import Comparison, Measured, compare
+from pytest_pveha.judge.outages import TIMES_AWAY, only_its_process_returned
 from pytest_pveha.judge.records import TestFacts, text
 from pytest_pveha.judge.registry import MEASURES, UNWATCHED
+from pytest_pveha.judge.scene import left_down
 from pytest_pveha.record.kinds import ClaimLine
 from pytest_pveha.terms import figures
 from pytest_pveha.terms.finding import Code, Finding, define, literal
@@ -33,6 +35,19 @@ NOT_WATCHED: Final = define(
     "Describe in the inventory what this needs, if you want it measured",
     "unknown",
     verdict="not proven",
+)
+LEFT_DOWN: Final = define(
+    "left-down",
+    "{subject} stayed down until its node was back, as consent.stay_down allows",
+    "If it needs a failover, allow it another node in its HA rules",
+    "unknown",
+    verdict="not proven",
+)
+BOOT_UNSEEN: Final = define(
+    "boot-not-measured",
+    "the process of {subject} ran again in time, but when the guest responded was not measured",
+    "Give it a probe of its agent or of a port, if you want that measured",
+    "warning",
 )
 
 
@@ -76,6 +91,8 @@ def evaluate(test: TestFacts, claim: ClaimLine) -> ClaimVerdict:
     unmeasured = ClaimVerdict(measure, subject, None, claim.unit, op, objective, "not proven")
     if nobody := text(params.get(UNWATCHED)):
         return replace(unmeasured, findings=(NOT_WATCHED(subject, measure=measure, why=nobody),))
+    if subject in left_down(test):
+        return replace(unmeasured, findings=(LEFT_DOWN(subject, measure=measure),))
     definition = MEASURES.get(measure)
     code = Code(measure, "", "") if definition is None else definition.code(measure, op)
     title = (definition and definition.title) or measure.replace("_", " ") or "a claim"
@@ -94,6 +111,8 @@ def evaluate(test: TestFacts, claim: ClaimLine) -> ClaimVerdict:
     verdict: Comparison = "accepted" if claim.reported and objective is None else compare(measured, op, objective)
     judged = replace(unmeasured, measured=measured, unit=measured.unit, verdict=verdict)
     details = "; ".join(filter(None, [definition.remark and definition.remark(test, params), measured.about]))
+    if judged.verdict == "accepted" and measure in TIMES_AWAY and only_its_process_returned(test, subject):
+        return replace(judged, findings=(BOOT_UNSEEN(subject),))
     if judged.verdict == "accepted":
         statement = f"{named} is {figures.statement(judged.to_json())}"
         return replace(judged, statement=f"{statement} ({details})" if details else statement)

@@ -56,7 +56,7 @@ _BY_ERROR: Final[Mapping[str, Code]] = {
     "DeadManFired": define(
         "undone-early", "{message}", "Find out what held the run up, and repeat the test", "unknown", verdict="invalid"
     ),
-    "PreflightRefused": REFUSED,
+    **dict.fromkeys(("PreflightRefused", "RuledOut"), REFUSED),
     "UnsafeTarget": _refusal("no-consent", "Run “pveha plan”, and put the consent that it prints into the inventory"),
     "SiteDirty": _refusal("not-healed-yet", HEAL),
     "SiteBusy": _refusal("site-busy", "Wait for the other run; “pveha status” shows it"),

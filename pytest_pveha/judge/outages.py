@@ -22,7 +22,11 @@ NOTICED: Final = 5 * SECOND
 LASTING: Final = 10 * SECOND
 """Good answers for this long (ns), or until the samples end, are a lasting recovery."""
 
+TIMES_AWAY: Final = ("downtime", "recovery_time", "recovery_in_turn", "time_after_return")
+"""Measures of how long a guest is away. A test that claims one has a time of its own for the guest."""
+
 OBSERVES: Final = {
+    "process": "process",
     "agent": "process",
     "icmp": "process",
     "tcp": "port",
@@ -166,6 +170,13 @@ def observed(test: TestFacts, subject: str) -> str:
     """Return the most that the subject's probes saw of it: ``process``, ``port`` or ``application``; else nothing."""
     kinds = {asked_by(test, name) for name, runs in test.probes(subject).items() if known(runs)}
     return next((level for kind, level in reversed(OBSERVES.items()) if kind in kinds), "")
+
+
+def only_its_process_returned(test: TestFacts, subject: str) -> bool:
+    """Return whether the subject was away, and no probe could see more of its return than its process."""
+    probes = test.probes(subject)
+    away = any(run.answer == "bad" for runs in probes.values() for run in runs)
+    return away and all(asked_by(test, name) == "process" for name in probes)
 
 
 def timing_probes(test: TestFacts, sid: str) -> dict[str, list[Samples]]:

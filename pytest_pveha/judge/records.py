@@ -67,6 +67,8 @@ class FaultRecord:
     """The nodes and guests that it is meant to take down."""
     hung: tuple[str, ...] = ()
     """The nodes and guests that run on, and need not answer meanwhile."""
+    left_down: tuple[str, ...] = ()
+    """The guests that stay down until it is healed, with the consent's leave."""
     bites_when_seen: bool = False
     """It bites some time within or after the act that asks for it, and its effect was looked for itself. Every other
     one bites by the act: what shows it, such as a new membership after a cut, comes seconds later."""
@@ -449,6 +451,7 @@ def _planned(plan: FaultPlan, test: str | None) -> FaultRecord:
         of=tuple(about.of) or ("the site",),
         down=tuple(about.of if about.down is None else about.down),
         hung=tuple(about.hung),
+        left_down=tuple(plan.left_down or ()),
         bites_when_seen=about.bites_when_seen,
         ends_feeding=about.ends_feeding,
         means=about.means,

@@ -56,12 +56,15 @@ class Requirement:
     """Measures of speed. A test that claims them proves nothing unless one of them has a value."""
     newer: bool = False
     """Whether released versions lacked its tests. A journal that lists none of them isn't asked this question."""
+    added: tuple[str, ...] = ()
+    """Those of its tests that released versions lacked. A journal that doesn't list one is answered without it."""
 
 
 _FENCING = tuple(
     f"fencing/test_fence_paths.py::test_{name}" for name in ("every_node_reaches_every_bmc", "a_peer_cuts_the_power")
 )
 _MAINS, _POWER_LOSS = "nodes/test_physical_power_cut.py", "nodes/test_power_loss.py"
+_IDLE = "nodes/test_idle_node.py"
 _GUEST = "guests/test_each_guest.py::test_"
 _EACH_GUEST = tuple(
     f"{_GUEST}{name}" for name in ("killed", "migrated_there_and_back", "relocated", "without_its_network")
@@ -111,7 +114,8 @@ REQUIREMENTS: Final = (
     Requirement(
         "hard-failure",
         "The cluster survives the sudden loss of a node",
-        ("nodes/test_power_loss.py", "nodes/test_kernel_crash.py", "nodes/test_hang.py"),
+        ("nodes/test_power_loss.py", "nodes/test_kernel_crash.py", "nodes/test_hang.py", _IDLE),
+        added=(_IDLE,),
     ),
     Requirement(
         "second-failure",
@@ -267,6 +271,7 @@ def answers(tests: Sequence[Judged], facts: Facts, table: Sequence[Requirement] 
     }
     listed = [*left_out, *(test.id for test in tests)]
     asked = [one for one in table if not one.newer or any(is_named(*pair) for pair in product(one.tests, listed))]
+    asked = [_as_listed(requirement, listed) for requirement in asked]
     return tuple(_answer(_with_stand_in(requirement, tests), tests, facts, left_out) for requirement in asked)
 
 
@@ -276,6 +281,11 @@ def is_named(path: str, test: str) -> bool:
     file, _, name = test.partition("[")[0].partition("::")
     wanted, _, only = path.partition("::")
     return f"/{file}".endswith(f"/suites/{wanted}") and only in ("", name)
+
+
+def _as_listed(requirement: Requirement, listed: Sequence[str]) -> Requirement:
+    unknown = [path for path in requirement.added if not any(is_named(path, test) for test in listed)]
+    return replace(requirement, tests=tuple(path for path in requirement.tests if path not in unknown))
 
 
 def _with_stand_in(requirement: Requirement, tests: Sequence[Judged]) -> Requirement:

@@ -20,6 +20,11 @@ def claimed(test: TestFacts, *measures: str) -> set[str]:
     return {claim.subject for claim in test.claims if claim.measure in measures}
 
 
+def left_down(test: TestFacts) -> set[str]:
+    """Return the guests that stayed down during a fault, with the consent's leave."""
+    return {sid for fault in test.faults for sid in fault.left_down}
+
+
 def nodes(test: TestFacts) -> list[str]:
     """Return the site's nodes. Raises Inconclusive if the journal doesn't describe the site before the fault."""
     if names := list(test.scene.nodes):

@@ -113,7 +113,7 @@ class AlertListener:
             subjects = self._named[alert.text]
             if key not in self._lines:
                 started = max(-NEVER, min(NEVER, round(alert.started * SECOND) - answered.utc + answered.mono))
-                number, name, topics = len(self._lines), alert.name[:LONGEST_NAME], topics_in(alert.text)
+                number, name, topics = len(self._lines), alert.name[:LONGEST_NAME], topics_in(alert.name, alert.text)
                 self._lines[key] = AlertLine(
                     number, name, subjects, topics, self._asked, answered.mono, started, alert.muted
                 )

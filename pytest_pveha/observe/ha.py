@@ -94,7 +94,8 @@ def fenced(victim: Node) -> Condition:
         view = observer.look()
         if view.manager is None:
             return view.unseen()
-        left = view.manager.at_work(victim.name)
+        # a service enters ``recovery`` only after the fence, and stays in it while HA finds no node for it
+        left = [sid for sid in view.manager.at_work(victim.name) if view.manager.services[sid].state != "recovery"]
         if left:
             states = ", ".join(f"{sid} {view.manager.services[sid].state}" for sid in left)
             return no(f"node {victim.name} is {view.manager.nodes.get(victim.name)}; still there: {states}")
@@ -325,7 +326,7 @@ def started(guests: Guests, on: Nodes) -> Condition:
         if view.manager is None:
             return view.unseen()
         places = {}
-        for sid in guests.sids:
+        for sid in observer.awaited(guests).sids:
             service = view.manager.services.get(sid)
             if service is None:
                 return no(f"{sid} is no HA service")
@@ -446,7 +447,7 @@ def answering(guests: Guests) -> Condition:
             return cant_tell("nothing is being sampled; call run.watch(guests) first")
         now = observer.site.clock.now().mono
         bad, unseen, young, reasons = list[str](), list[str](), list[str](), list[str]()
-        for guest in guests:
+        for guest in (awaited := observer.awaited(guests)):
             since = answers.good_since(guest)
             if answers.silent(guest) and _stopped_by_others(observer, guest.sid):
                 continue
@@ -461,6 +462,6 @@ def answering(guests: Guests) -> Condition:
             return no(f"{', '.join(young)} responds for less than {LASTING:g} s")
         if unseen:
             return cant_tell(f"{', '.join(unseen)} could not be asked{'; '.join(['', *reasons])}")
-        return yes(f"{len(guests)} guests respond")
+        return yes(f"{len(awaited)} guests respond")
 
     return Condition(f"{len(guests)} guests respond again", ask, guests=guests)

@@ -125,7 +125,7 @@ def recovered(residents: Guests, victim: Node) -> Condition:
         if view.manager is None:
             return view.unseen()
         places = {}
-        for sid in residents.sids:
+        for sid in observer.awaited(residents).sids:
             service = view.manager.services.get(sid)
             if service is None:
                 return no(f"{sid} is no HA service")

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from math import inf
 from typing import Final
 
 from pytest_pveha.errors import SiteError, UsageError
+from pytest_pveha.handles import multipath
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import JournalLine, Node
 from pytest_pveha.observe.answer import Answer, wrong, yes
@@ -53,6 +55,8 @@ _NO_DISK = (
 )
 """Errors of block devices that lose no data: a drive without its medium, a probe of a disconnected NBD device, and a
 loop device that refuses an empty flush, a discard or a request to write zeroes (Linux 6.12, block/blk-mq.c)."""
+_REFUSED = re.compile(r"(?:error,|I/O error on) dev(?:ice)? (sd[a-z]+)\d*,")
+"""An error of a SCSI disk or one of its partitions."""
 
 _CHECK_LINKS = "Run “corosync-cfgtool -s” on {subject}, and check its corosync links for errors and other traffic"
 _READ_HA = "Run “journalctl -u pve-ha-crm -u pve-ha-lrm -u pve-cluster” on {subject} for that time"
@@ -453,7 +457,7 @@ def scan(nodes: Nodes, read: Callable[[Node], list[JournalLine]], declared: Iter
     journals: dict[str, list[JournalLine]] = {}
     for node in nodes:
         try:
-            journals[node.name] = read(node)
+            journals[node.name] = without_standby_paths(node, read(node))
         except SiteError as error:
             trouble.append(UNREAD(node.name, str(error)))
             continue
@@ -466,6 +470,19 @@ def scan(nodes: Nodes, read: Callable[[Node], list[JournalLine]], declared: Iter
     if bad or trouble:
         return wrong(*bad, *trouble)
     return yes(f"no unexpected bad news in {total} lines of {len(nodes)} journals")
+
+
+def without_standby_paths(node: Node, lines: Sequence[JournalLine]) -> list[JournalLine]:
+    """Return the lines without the errors of disks that are the node's standby paths to a SAN.
+
+    The kernel, udev and LVM read each disk that they find, and a standby controller refuses that.
+    """
+    disks = [match[1] if line.unit == "kernel" and (match := _REFUSED.search(line.text)) else "" for line in lines]
+    standby = set[str]()
+    if any(disks):
+        with suppress(SiteError):  # then they count
+            standby = {path.device for lun in multipath.read(node).luns for path in lun.paths if path.standby}
+    return [line for line, disk in zip(lines, disks, strict=True) if disk not in standby]
 
 
 def unexpected(

@@ -11,6 +11,7 @@ from pytest_pveha.clock import READ as READ  # extensions import it from here
 from pytest_pveha.clock import SECOND, Instant
 from pytest_pveha.errors import EvidenceError, NoProxmox, SiteError
 from pytest_pveha.handles.cluster import Manager, Membership
+from pytest_pveha.handles.guest import Guests
 from pytest_pveha.handles.node import Node, Processes, Votes
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.answer import Answer, cant_tell, not_there
@@ -80,6 +81,8 @@ class Observer:
         self.tell = tell
         self.requested = set(requested)
         """The HA services that we asked HA to start, stop or disable. Such a request for any other is not ours."""
+        self.left_down = frozenset[str]()
+        """The guests that stay down while the present faults last, with the consent's leave. Nobody waits for them."""
         self.explained: dict[Change, Cause] = {}
         """Who made the changes that other people made. The cluster soon forgets its tasks."""
         self.warned_of: set[Change] = set()
@@ -174,6 +177,10 @@ class Observer:
     def has_listeners(self) -> bool:
         """Whether any listener depends on regular looks."""
         return bool(self._listeners)
+
+    def awaited(self, guests: Guests) -> Guests:
+        """Return the guests without those that are left down."""
+        return Guests(guest for guest in guests if guest.sid not in self.left_down)
 
     def look(self) -> View:
         """Ask one endpoint for the membership and for the HA manager's status: two reads.

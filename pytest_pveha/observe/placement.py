@@ -4,15 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from pytest_pveha.failover.model import memory_of
 from pytest_pveha.handles.guest import Guests, Nodes
 from pytest_pveha.handles.ha_homes import company, rightful
 from pytest_pveha.observe import limits
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
+from pytest_pveha.observe.cluster_state import ClusterState
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
-
-_RUNNING = ("started", "migrate", "freeze")
-"""States in which the HA manager keeps a service running."""
 
 
 @expectation(
@@ -31,19 +30,20 @@ def by_the_rules(guests: Guests) -> Condition:
         online = [name for name, there in view.membership.online.items() if there]
         rules = observer.site.cluster.ha_rules()
         where = {sid: row.node for sid, row in view.manager.services.items() if row.state == "started"}
-        absent = sorted(sid for sid in guests.sids if sid not in where)
+        sids = observer.awaited(guests).sids
+        absent = sorted(sid for sid in sids if sid not in where)
         if absent:
             return no(f"not started: {', '.join(absent)}")
         may, untold = rightful(rules, online), rules.untold()
         wrong = [
             f"{sid} is on {where[sid]}, and by its rules belongs on {' or '.join(sorted(may[sid])) or 'no node'}"
-            for sid in guests.sids
+            for sid in sids
             if sid in may and sid not in untold and where[sid] not in may[sid]
         ]
-        wrong += [broken for together, sids in company(rules) if (broken := _parted_or_met(together, sids, where))]
-        if not wrong and (reasons := [untold[sid] for sid in guests.sids if sid in untold]):
+        wrong += [broken for together, kept in company(rules) if (broken := _parted_or_met(together, kept, where))]
+        if not wrong and (reasons := [untold[sid] for sid in sids if sid in untold]):
             return cant_tell("; ".join(reasons))
-        return no("; ".join(wrong)) if wrong else yes(f"{len(guests)} guests are where their rules allow")
+        return no("; ".join(wrong)) if wrong else yes(f"{len(sids)} guests are where their rules allow")
 
     return Condition(f"{len(guests)} guests are where HA's rules allow them to be", ask, limit=limits.ASKING)
 
@@ -67,32 +67,22 @@ def _parted_or_met(together: bool, sids: frozenset[str], where: Mapping[str, str
     "with HA rules",
 )
 def within_memory(nodes: Nodes) -> Condition:
-    """The guests on each of these nodes are configured with no more memory than the node has.
-
-    For guests under HA the manager's word counts: the cluster's list of guests is some seconds older.
-    """
+    """The guests on each of these nodes fit into its memory, if only by overcommitting it."""
 
     def ask(observer: Observer) -> Answer:
-        cluster = observer.site.cluster
-        has = cluster.memory()
-        services = cluster.manager().services
-        promised = dict.fromkeys(nodes.names, 0)
-        for sid, guest in cluster.guests().items():
-            service = services.get(sid)
-            runs = guest.status == "running" if service is None else service.state in _RUNNING
-            where = guest.node if service is None else service.node
-            if runs and where in promised:
-                promised[where] += guest.memory
-        unknown = [name for name in promised if name not in has]
-        if unknown:
+        memory = memory_of(ClusterState(observer.site).state)
+        if unknown := [name for name in nodes.names if name not in memory.nodes]:
             return cant_tell(f"the memory of {', '.join(unknown)} is not told")
-        over = [
-            f"{name} has {_gib(has[name][0])}, and its guests were promised {_gib(size)}"
-            for name, size in promised.items()
-            if size > has[name][0]
-        ]
-        sizes = ", ".join(f"{name} {_gib(size)} of {_gib(has[name][0])}" for name, size in promised.items())
-        return no("; ".join(over)) if over else yes(sizes)
+        sizes = {
+            name: f"{name} has {_gib(memory.nodes[name][0])}, and its guests have {_gib(memory.promised(name))}"
+            for name in nodes.names
+        }
+        overfull = {text: memory.is_overfull(name) for name, text in sizes.items()}
+        if over := [text for text, answer in overfull.items() if answer]:
+            return no("; ".join(over))
+        if open_ := [text for text, answer in overfull.items() if answer is None]:
+            return cant_tell(f"{'; '.join(open_)}; how much they use isn't reported yet")
+        return yes("; ".join(overfull))
 
     return Condition(f"the guests on {', '.join(nodes.names)} fit into memory", ask, limit=limits.ASKING)
 

@@ -8,6 +8,8 @@ from collections.abc import Iterable, Iterator
 from datetime import datetime, timedelta
 
 from pytest_pveha.faults.ceph_load import CephLoad
+from pytest_pveha.faults.fault import Fault
+from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.people import FAULT_KINDS
 from pytest_pveha.run.plan import Document, PlanScene
@@ -18,7 +20,14 @@ STEP = timedelta(minutes=30)
 
 
 def consent_block(
-    inventory: InventoryFile, document: Document, scene: PlanScene, seconds: float, now: datetime
+    inventory: InventoryFile,
+    document: Document,
+    scene: PlanScene,
+    seconds: float,
+    now: datetime,
+    *,
+    only: str | None,
+    hands_over: bool,
 ) -> Iterator[str]:
     """Yield the block's lines. What a person must decide is left empty, so that the inventory is refused until then.
 
@@ -27,6 +36,8 @@ def consent_block(
         scene: the site for which it was made.
         seconds: how long the plan takes.
         now: with the time zone for the window.
+        only: the node for which the run is, if it is for one.
+        hands_over: whether a run may have to make another node CRM master, so that one that suits gets a role.
     """
     given, model = inventory.model.consent, inventory.model
     tests = [test for test in document["tests"] if test["destructive"]]
@@ -34,6 +45,10 @@ def consent_block(
     hit = {target["name"] for test in tests for target in test["targets"]}
     if any(test["role"] and test["role"] not in hit for test in tests):  # nodes play roles anew when a test begins
         hit |= model.nodes.keys()
+    in_turn = {guest.id for guest in model.ha_guests}
+    if hit & in_turn:  # the next run takes other guests
+        hit |= in_turn
+    hit = {only} if only else hit
     known = {guest.id for guest in model.guests}
     beside = {guest.id for guest in scene.guests if guest.id not in known} if hit & model.nodes.keys() else set[str]()
     begin, end = _window(inventory, seconds, now)
@@ -46,7 +61,8 @@ def consent_block(
     yield f"  not_before: {begin.isoformat(timespec='seconds')}"
     yield f"  not_after: {end.isoformat(timespec='seconds')}"
     families = {family for test in tests for family in test["families"]}
-    families |= {CephLoad.family for test in tests if CephLoad.kind in test.get("may", ())}
+    optional: list[type[Fault]] = [CephLoad, ServiceStopped] if hands_over else [CephLoad]
+    families |= {fault.family for fault in optional for test in tests if fault.kind in test.get("may", ())}
     yield f"  faults: {_list(family for family in FAULT_KINDS if family in families)}"
     yield f"  targets: {_list(sorted(hit - never))}"
     yield f"  site_reset: {_flag(any(test['site_reset'] for test in tests))}"
@@ -55,6 +71,8 @@ def consent_block(
         yield "  # bystanders: not known without a connection to the site"
     elif beside - never:
         yield f"  bystanders: {_list(sorted(beside - never))}"
+    if waiting := scene.stay_down.union(given.stay_down if given else ()) - never:
+        yield f"  stay_down: {_list(sorted(waiting))}  # HA's rules leave them no other node"
     if given is None:
         return
     if never:

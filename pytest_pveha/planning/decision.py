@@ -1,24 +1,35 @@
-"""The one decision about each destructive test, for plans, rehearsals and runs: will it be refused, and why?"""
+"""The one decision about each destructive test, for plans and runs: which nodes suit it, and is it refused?"""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from itertools import chain
+from functools import cache
+from itertools import chain, filterfalse
 
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.objections.codes import Cause, cause_of
 from pytest_pveha.history import History
-from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.planning.predictions import Prediction, name_of, prediction_for
+from pytest_pveha.inventory import InventoryFile, grants
+from pytest_pveha.planning.predictions import Prediction, prediction_for
 from pytest_pveha.planning.reaches import OsdsOn, Way, touched, ways
 from pytest_pveha.record.kinds import Foreseen
 from pytest_pveha.run.gate import Gate
-from pytest_pveha.run.plan import PlanScene
+from pytest_pveha.run.plan import PlanScene, permitted
+from pytest_pveha.scenario.roles import Fit, Fits, place_of
+from pytest_pveha.scenario.target_needs import Need, ha_guests
 from pytest_pveha.selection.hazards import Result, hazards
 from pytest_pveha.selection.order import restore_unproven
 from pytest_pveha.selection.suite_test import SuiteTest
-from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.finding import Finding, define
+from pytest_pveha.terms.left_out import NODE_NOT_GRANTED, NOT_APPLICABLE
+
+GUESTS_NOT_GRANTED = define(
+    "guests-not-granted",
+    "the consent doesn't let {guests} go down with {subject}",
+    "List them under `guests` or `consent.bystanders`, and not under `consent.never_touch`",
+    "unsafe",
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,8 +74,8 @@ class Knowledge:
     objections: Callable[[Reach], Sequence[Finding]] = lambda reach: ()
     osds_on: OsdsOn = lambda node: ()
     predicts: Callable[[Prediction], Sequence[Finding]] = lambda prediction: ()
-    skips: Callable[[str, str], Finding | None] = lambda test, target: None
-    """Says why the test with that name will skip itself on that target."""
+    lacks: Callable[[Need, str], Finding | None] = lambda need, target: None
+    """Says why that target doesn't have what is needed."""
     preflights: Callable[[SuiteTest, str], Sequence[Finding]] = lambda test, target: ()
     """Says why the test's fault itself refuses that target."""
     running: bool = False
@@ -82,18 +93,66 @@ class Knowledge:
         stops = self.stops(test, earlier)
         if refused := self.gate.shut or tuple(why for why in stops if not why.subject):
             return Decision(refused)
-        skips = [self.skips(name_of(test), target) for target in targets]
+        skips = [self.skips(test, target) for target in targets]
         if skips and all(skips):
             return Decision(skipped=_each_once(filter(None, skips)))
         possible = ways(test, targets, self.scene, self.osds_on)
-        against = [list(self._against(way, stops)) for way in possible]
+        against = [list(self._against(way, stops, asks=len(way) > 1 or not self.running)) for way in possible]
         asks_faults = test.losses > 1 or not self.running
         own = [self.preflights(test, target) for target in targets if asks_faults and not _all_refused(against)]
-        found = _each_once(chain(*against, *own))
+        for choices in (against, own):
+            if choices and all(any(map(_rules_out, findings)) for findings in choices):
+                return Decision(skipped=_each_once(filter(_rules_out, chain(*choices))))
+        found = _each_once(filterfalse(_rules_out, chain(*against, *own)))
         if _all_refused(against) or _all_refused(own):
             return Decision(tuple(filter(_lasts, found)))
         hit = {""}.union(*(touched(reach, self.scene) for way in possible for reach in way))
         return Decision(doubts=found, predicted=tuple(one for one in self._predicted(test) if one.subject in hit))
+
+    def fits(self, judging: Sequence[SuiteTest]) -> Fits:
+        """Return how well each node suits the role of a test, or of the tests that judge the same event."""
+        return cache(lambda node: self._fit(judging, node))
+
+    def _fit(self, judging: Sequence[SuiteTest], node: str) -> Fit:
+        test = judging[0]
+        if test.barred_from(node):
+            return Fit.BARRED
+        lacking = [self._lack(one, node) for one in judging]
+        if all(lacking):
+            return Fit.LACKING
+        if not grants(self.inventory, target=node):
+            return Fit.UNGRANTED
+        if self.unsafe(test, node):
+            return Fit.UNSAFE
+        without_guests = "lost" in test.fixtures and self.lacks(ha_guests, node)
+        return Fit.PARTLY if any(lacking) or without_guests else Fit.GOOD
+
+    def unsafe(self, test: SuiteTest, node: str) -> tuple[Finding, ...]:
+        """Return why the test's faults would be refused on that node; nothing if they may be injected."""
+        if test.declared is None:
+            return ()
+        there = [guest.id for guest in self.scene.guests if guest.node == node]
+        if self.inventory.model.consent and (spared := [sid for sid in there if not permitted(self.inventory, sid)]):
+            return (GUESTS_NOT_GRANTED(node, guests=spared),)
+        against = [list(self._against(way, (), asks=True)) for way in ways(test, [node], self.scene, self.osds_on)]
+        return _each_once(filter(_lasts, chain(*against))) if _all_refused(against) else ()
+
+    def skips(self, test: SuiteTest, target: str) -> Finding | None:
+        """Return why the test skips itself on that target; None if it doesn't. What refuses it is no such reason."""
+        found = (test.barred_from(target) if test.role else None) or self._lack(test, target)
+        if place_of(test.role) > 1 and (why := found or self._ungranted(target)):
+            others = self.inventory.model.nodes
+            if any(not (test.barred_from(node) or self._lack(test, node) or self._ungranted(node)) for node in others):
+                return NOT_APPLICABLE(why=f"the nodes that suit the test have other roles in it, and {why.text}")
+        return found if found is not None and found.level != "unsafe" else None
+
+    def _ungranted(self, node: str) -> Finding | None:
+        return None if grants(self.inventory, target=node) else NODE_NOT_GRANTED(node=node)
+
+    def _lack(self, test: SuiteTest, target: str) -> Finding | None:
+        """Return the first need that the target lacks. A guest's test may hit its node, and needs it of the guest."""
+        asked = {"cluster": "", "guest": str(test.params.get("guest", target))}
+        return next(filter(None, (self.lacks(need, asked.get(need.of, target)) for need in test.needs)), None)
 
     def foresee(self, tests: Iterable[tuple[SuiteTest, Sequence[str]]]) -> dict[str, Decision]:
         """Decide about these tests and their targets in their order, as if all that may run were accepted."""
@@ -112,11 +171,11 @@ class Knowledge:
             found += filter(None, [restore_unproven(test, [(one.test, one.verdict) for one in earlier], self.history)])
         return tuple(found)
 
-    def _against(self, way: Way, stops: Sequence[Finding]) -> Iterator[Finding]:
+    def _against(self, way: Way, stops: Sequence[Finding], *, asks: bool) -> Iterator[Finding]:
         for reach in way:
             names = touched(reach, self.scene)
             yield from (finding for finding in (*self.gate.narrow, *stops) if finding.subject in names)
-            if len(way) > 1 or not self.running:
+            if asks:
                 yield from self.objections(reach)
 
     def _predicted(self, test: SuiteTest) -> Sequence[Finding]:
@@ -126,6 +185,10 @@ class Knowledge:
 
 def _all_refused(choices: Sequence[Sequence[Finding]]) -> bool:
     return bool(choices) and all(any(map(_lasts, against)) for against in choices)
+
+
+def _rules_out(finding: Finding) -> bool:
+    return finding.verdict == "not applicable"
 
 
 def _lasts(finding: Finding) -> bool:

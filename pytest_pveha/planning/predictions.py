@@ -10,6 +10,7 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.storage import replica_rpo
 from pytest_pveha.scenario.policies import MIGRATE, policy_name
+from pytest_pveha.scenario.target_needs import Need, guests_to_migrate, replicas
 from pytest_pveha.selection.suite_test import SuiteTest
 from pytest_pveha.terms.finding import Finding, define
 
@@ -37,8 +38,10 @@ def _rare_replication(inventory: InventoryFile, observer: Observer) -> Sequence[
 class Prediction:
     """A setting that makes a test fail."""
 
-    test: str
-    """The name of the test's function."""
+    of: str
+    """What the test is about, in words."""
+    need: Need
+    """What the test needs of its target."""
     read: Callable[[InventoryFile, Observer], Sequence[Finding]]
 
     def findings(self, inventory: InventoryFile, observer: Observer) -> tuple[Finding, ...]:
@@ -50,16 +53,11 @@ class Prediction:
 
 
 PREDICTIONS = (
-    Prediction("test_guests_move_before_a_reboot", _no_migration),
-    Prediction("test_failover_to_a_replica", _rare_replication),
+    Prediction("the migration before a reboot", guests_to_migrate, _no_migration),
+    Prediction("the failover to a replica", replicas, _rare_replication),
 )
-
-
-def name_of(test: SuiteTest) -> str:
-    """Return the name of the test's function, which copies of the suites share."""
-    return str(getattr(test.item, "originalname", ""))
 
 
 def prediction_for(test: SuiteTest) -> Prediction | None:
     """Return the setting that can decide this test, if there is one."""
-    return next((prediction for prediction in PREDICTIONS if prediction.test == name_of(test)), None)
+    return next((prediction for prediction in PREDICTIONS if prediction.need in test.needs), None)

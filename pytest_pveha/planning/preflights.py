@@ -4,40 +4,53 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, nullcontext
-from functools import partial
+from dataclasses import dataclass
 from typing import Any
 
 import pytest
 
 from pytest_pveha.clock import READ
-from pytest_pveha.errors import PreflightRefused, SiteError
+from pytest_pveha.errors import PreflightRefused, RuledOut, SiteError
 from pytest_pveha.faults.catalogue import Faults
 from pytest_pveha.faults.fault import Fault, Reach
 from pytest_pveha.faults.verbs import Broken
 from pytest_pveha.handles import bonds
+from pytest_pveha.handles.guest import Guest
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage_server import Served, served
 from pytest_pveha.judge.endings import REFUSED
 from pytest_pveha.observe.condition import Condition
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.planning.predictions import name_of
+from pytest_pveha.scenario.ruled_out import reason_of
 from pytest_pveha.scenario.site_nodes import SiteNodes
+from pytest_pveha.scenario.target_needs import Kind, disks_of_one_node, paths_of_one_node
 from pytest_pveha.selection.suite_test import SuiteTest
 from pytest_pveha.terms.finding import Finding, carried_by
 
 TAG = "pveha-plan-dry"
 """Has the form of a real tag. No node ever gets it."""
 
-Maker = Callable[[Faults, str, Any], AbstractContextManager[object]]
-"""Calls a verb, given a target and the test's parameter."""
+Make = Callable[[Faults, str, Any], AbstractContextManager[object]]
+
+
+@dataclass(frozen=True, slots=True)
+class Maker:
+    """How a kind of fault is made."""
+
+    make: Make
+    """Calls the verb, given a target and the variant."""
+    of: Kind
+    """The kind of that target. A fault of the cluster needs the same of all nodes, and is asked only once."""
+    variant: Callable[[SuiteTest], object] = lambda test: ""
+    """Reads from the test's marks and parameters what else the verb takes; None if they don't tell."""
 
 
 def _on_node(verb: str) -> Maker:
-    return lambda faults, node, _: getattr(faults, verb)(faults.run.site.nodes[node])
+    return Maker(lambda faults, node, _: getattr(faults, verb)(faults.run.site.nodes[node]), "node")
 
 
-def _restore(faults: Faults, sid: str, _: object, *, live: bool) -> AbstractContextManager[object]:
-    return faults.guest_restored(next(guest for guest in faults.run.site.guests if guest.sid == sid), live=live)
+def _guest(faults: Faults, sid: str) -> Guest:
+    return next(guest for guest in faults.run.site.guests if guest.sid == sid)
 
 
 def _served(faults: Faults, name: str) -> tuple[Served, SiteNodes]:
@@ -45,12 +58,12 @@ def _served(faults: Faults, name: str) -> tuple[Served, SiteNodes]:
     return served(site, name, lambda: site.clock.deadline(READ)), SiteNodes(site, site.nodes)
 
 
-def _storage(faults: Faults, name: str, _: object, *, of_one_node: bool = False) -> Broken:
+def _storage(faults: Faults, name: str, of_one_node: bool) -> Broken:
     storage, nodes = _served(faults, name)
     return faults.storage_cut(storage, node=nodes.busiest_on(storage) if of_one_node else None)
 
 
-def _paths(faults: Faults, name: str, _: object, *, of_one_node: bool = False) -> AbstractContextManager[object]:
+def _paths(faults: Faults, name: str, of_one_node: bool) -> AbstractContextManager[object]:
     (storage, nodes), each = _served(faults, name), ExitStack()
     node = nodes.busiest_on(storage) if of_one_node else None
     for link in nodes.links_to(storage, node):
@@ -74,43 +87,45 @@ def _link(faults: Faults, node: str, link: str) -> Broken:
     return faults.link_loss(nodes.only(nodes[node]), int(link))
 
 
-def _slow_node(faults: Faults, node: str, _: object) -> Broken:
-    return faults.slow_node(next(iter(faults.run.site.nodes)))
+def _slow(faults: Faults, _: str, of_some_nodes: bool) -> Broken:
+    nodes = faults.run.site.nodes
+    return faults.slow_node(next(iter(nodes))) if of_some_nodes else faults.slow_link(nodes)
 
 
-_OF_ALL_NODES: Mapping[str, Maker] = {
-    "test_slow_and_lossy_link": lambda faults, node, _: faults.slow_link(faults.run.site.nodes),
-    "test_slow_links_of_one_node": _slow_node,
-    "test_slow_links_between_rooms": _slow_node,
-    "test_saturated_migration_network": lambda faults, node, _: faults.saturation("migration"),
-    "test_saturated_storage_networks": lambda faults, node, _: faults.saturation("storage"),
-}
-"""Tests whose fault needs the same of all nodes, whatever its target. So it is asked only once."""
+def _parameter(name: str) -> Callable[[SuiteTest], object]:
+    return lambda test: test.params.get(name)
 
-MAKERS: Mapping[str, tuple[Maker, str]] = {
-    "test_restored_beside_itself": (partial(_restore, live=False), ""),
-    "test_whole_tier_restored": (partial(_restore, live=False), ""),
-    "test_live_restored_beside_itself": (partial(_restore, live=True), ""),
-    "test_guests_outlast_a_silent_server": (_storage, ""),
-    "test_one_node_without_storage": (partial(_storage, of_one_node=True), ""),
-    "test_loss_of_one_path": (partial(_paths, of_one_node=True), ""),
-    "test_loss_of_a_portal": (_paths, ""),
-    "test_controller_failover": (lambda faults, name, _: faults.storage_failover(_served(faults, name)[0]), ""),
-    "test_bond_member_loss": (_bond_members, ""),
-    "test_network_of_one_host": (_ceph_network, "network"),
-    "test_loss_of_a_link_everywhere": (_link, "link"),
-    "test_loss_of_a_link_of_one_node": (_link, "link"),
-    **{name: (maker, "") for name, maker in _OF_ALL_NODES.items()},
-    "test_switch_loss": (lambda faults, _, switch: faults.switch_loss(switch), "switch"),
-    "test_switch_pulled": (lambda faults, _, switch: faults.switch_pulled(switch), "switch"),
-    **dict.fromkeys(
-        ("power-cut", "power-cut-by-peer", "clean-power-off", "room-power-cut", "isolation"),
-        (_on_node("power_cut"), ""),
+
+MAKERS: Mapping[str, Maker] = {
+    "guest-restored": Maker(
+        lambda faults, sid, live: faults.guest_restored(_guest(faults, sid), live=live),
+        "guest",
+        lambda test: test.marked("live_restore"),
     ),
-    **dict.fromkeys(("mains-cut", "cord-pulled"), (_on_node("mains_cut"), "")),
+    "bridge-down": Maker(lambda faults, sid, _: faults.bridge_down(_guest(faults, sid)), "guest"),
+    "storage-cut": Maker(_storage, "storage", lambda test: disks_of_one_node in test.needs),
+    "storage-path-loss": Maker(_paths, "storage", lambda test: paths_of_one_node in test.needs),
+    "storage-failover": Maker(lambda faults, name, _: faults.storage_failover(_served(faults, name)[0]), "storage"),
+    "slow-network": Maker(_slow, "cluster", lambda test: bool(test.role) or "node" in test.params),
+    "saturation": Maker(
+        lambda faults, _, network: faults.saturation(network),
+        "cluster",
+        lambda test: "storage" if test.marked("storage_network") else "migration",
+    ),
+    "switch-pulled": Maker(lambda faults, _, switch: faults.switch_pulled(switch), "cluster", _parameter("switch")),
+    "switch-loss": Maker(lambda faults, _, switch: faults.switch_loss(switch), "cluster", _parameter("switch")),
+    "bond-member-loss": Maker(_bond_members, "node"),
+    "ceph-network-cut": Maker(_ceph_network, "node", _parameter("network")),
+    "link-loss": Maker(_link, "node", _parameter("link")),
+    **dict.fromkeys(
+        ("power-cut", "power-cut-by-peer", "clean-power-off", "room-power-cut", "isolation"), _on_node("power_cut")
+    ),
+    **dict.fromkeys(("mains-cut", "cord-pulled"), _on_node("mains_cut")),
+    "kernel-crash": _on_node("kernel_crash"),
+    **dict.fromkeys(("daemons-frozen", "daemon-killed"), _on_node("hang")),  # they need the same of a node
 }
-"""The name of a test's function, or a kind of fault that needs only a node → how its fault is made, and from which of
-the test's parameters. The first that fits counts. Other faults refuse only for what may change until their turn."""
+"""Kind of fault → how it is made. Of a test's faults the first one here counts. Other faults refuse only for what may
+change until their turn."""
 
 
 class _DryRun:
@@ -142,30 +157,36 @@ class Preflights:
     def __init__(self, observer: Observer, objections: Callable[[Reach], Sequence[Finding]]) -> None:
         self._observer = observer
         self._objections = objections
-        self._found: dict[tuple[Maker, str, object], tuple[Finding, ...]] = {}
+        self._found: dict[tuple[Make, str, object], tuple[Finding, ...]] = {}
 
     def refusals(self, test: SuiteTest, target: str) -> tuple[Finding, ...]:
         """Return why the test's fault would refuse that target; nothing if it wouldn't, or nobody can tell."""
         assert test.declared is not None
-        names = {name_of(test), *test.declared.breaks}
-        maker, parameter = next((row for name, row in MAKERS.items() if name in names), (None, ""))
-        if maker is None or (parameter and parameter not in test.params):
+        maker = next((maker for kind, maker in MAKERS.items() if kind in test.declared.breaks), None)
+        if maker is None or not self._is(maker.of, target, test) or (variant := maker.variant(test)) is None:
             return ()
-        key = maker, "" if name_of(test) in _OF_ALL_NODES else target, test.params.get(parameter)
+        key = maker.make, "" if maker.of == "cluster" else target, variant
         if key not in self._found:
             self._found[key] = tuple(self._ask(*key))
         return self._found[key]
 
-    def _ask(self, maker: Maker, target: str, parameter: object) -> Iterator[Finding]:
+    def _is(self, kind: Kind, target: str, test: SuiteTest) -> bool:
+        site = self._observer.site
+        of_kind = {"node": site.nodes.names, "guest": site.guests.sids, "storage": [test.params.get("served")]}
+        return kind == "cluster" or target in of_kind[kind]
+
+    def _ask(self, make: Make, target: str, variant: object) -> Iterator[Finding]:
         dry = _DryRun(self._observer)
         try:
-            with maker(Faults(dry), target, parameter):
+            with make(Faults(dry), target, variant):
                 pass
             for fault in dry.faults:
                 # only the fault knows the backup, its size and its storage, or the guests that hang with a storage
                 if fault.reach.restoring is not None or fault.reach.guests.hung:
                     yield from self._objections(fault.reach)
                 fault.preflight(self._observer)
+        except RuledOut as error:
+            yield reason_of(error)
         except PreflightRefused as refusal:
             yield from carried_by(refusal) or [REFUSED(message=str(refusal))]
         except (SiteError, pytest.skip.Exception):  # the readiness checks, or the test, say why

@@ -6,7 +6,7 @@ import tempfile
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cache, partial
+from functools import cache
 from itertools import islice
 from pathlib import Path
 from typing import Any
@@ -16,6 +16,7 @@ import pytest
 from pytest_pveha.clock import Clock, LiveClock
 from pytest_pveha.errors import PvehaError, SiteError, UnsafeTarget
 from pytest_pveha.faults.safety.dry_run import DryRun
+from pytest_pveha.faults.safety.objections.survey import Terms
 from pytest_pveha.faults.shutdown import CleanPowerOff, CleanReboot
 from pytest_pveha.handles.cluster import MAX_WORKERS
 from pytest_pveha.history import History, plain
@@ -26,13 +27,13 @@ from pytest_pveha.planning.answer import PreflightAnswer
 from pytest_pveha.planning.consent_block import consent_block
 from pytest_pveha.planning.decision import Decision, Knowledge
 from pytest_pveha.planning.documents import ask_papers
+from pytest_pveha.planning.losses import with_failovers
 from pytest_pveha.planning.onboot import changed_by_a_boot
 from pytest_pveha.planning.other_runs import ask_others
 from pytest_pveha.planning.pace import Pace, read_pace
 from pytest_pveha.planning.preflights import Preflights
 from pytest_pveha.planning.readiness import ask_configuration
 from pytest_pveha.planning.rights import ask_rights
-from pytest_pveha.planning.skips import skip_of
 from pytest_pveha.readiness.checks import blocking_checks
 from pytest_pveha.readiness.organisation import date_of
 from pytest_pveha.readiness.silent import each_node_asked
@@ -49,6 +50,7 @@ from pytest_pveha.run.plan import (
     canonical,
     declared_scene,
     digest,
+    found_scene,
     live_scene,
     plan,
     proves,
@@ -61,8 +63,10 @@ from pytest_pveha.run.run_plan import Plan
 from pytest_pveha.run.stop_requests import WINDOW_END
 from pytest_pveha.scenario.ceph import osds_on, outlook
 from pytest_pveha.scenario.objectives import LIVE, WITHOUT_QUORUM
+from pytest_pveha.scenario.roles import Fits, any_node, is_single
+from pytest_pveha.scenario.target_needs import Asked, ha_guests, no_ha_guests
 from pytest_pveha.selection.order import Risk, risk
-from pytest_pveha.selection.suite_test import SuiteTest
+from pytest_pveha.selection.suite_test import NODE_OPTION, SuiteTest
 from pytest_pveha.selection.targets import switches
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.finding import Finding
@@ -71,9 +75,7 @@ from pytest_pveha.whole_files import rewrite
 DAY = 86400.0
 
 TARGETS = {
-    "victim": "role",
-    "minority": "role",
-    "room": "role",
+    "victim": "node",
     "node": "node",
     "guest": "guest",
     "feed": "feed",
@@ -81,7 +83,7 @@ TARGETS = {
     "served": "storage",
     "whole_tier": "tier",
 }
-"""Fixture that names a target → what the plan calls this target."""
+"""Fixture that names a target → what the plan calls this target, unless it is a role."""
 
 
 def to_prove(tests: Iterable[SuiteTest], inventory: InventoryFile) -> list[dict[str, Any]]:
@@ -197,11 +199,12 @@ def _finds_its_scene(test: SuiteTest, scene: PlanScene) -> bool:
     if test.losses > 1 and not scene.spares_two:
         return False
     guests_on = Counter(guest.node for guest in scene.guests if guest.ha)
-    if "idle" in test.fixtures:
-        return any(not guests_on[node] for node in scene.nodes)
+    if no_ha_guests in test.needs:
+        nodes = [test.params["node"]] if "node" in test.params else scene.nodes
+        return not guests_on[None] and any(not guests_on[node] for node in nodes)
     if "max_workers" in test.fixtures:
         return max(guests_on.values(), default=0) > MAX_WORKERS * (len(scene.nodes) - 1)
-    return bool(guests_on) or not {"residents", "stranded"} & test.fixtures
+    return bool(guests_on) or ha_guests not in test.needs
 
 
 def unconsented(test: SuiteTest, inventory: InventoryFile) -> str | None:
@@ -294,6 +297,8 @@ class _Outlook:
     warnings: Sequence[Finding] = ()
     notices: Sequence[str] = ()
     pace: Pace = field(default_factory=Pace)
+    hands_over: bool = True
+    """Whether a run may have to make another node CRM master."""
 
 
 class Preview:
@@ -303,13 +308,19 @@ class Preview:
         self._config = config
         self._inventory = inventory
 
-    def document(self, asked: Plan, tests: Sequence[SuiteTest], scene: PlanScene) -> Document:
-        """Return the plan of these tests for a site in that state."""
+    def document(
+        self, asked: Plan, tests: Sequence[SuiteTest], scene: PlanScene, known: Knowledge | None = None
+    ) -> Document:
+        """Return the plan of these tests for a site in that state.
+
+        Args:
+            known: says which nodes suit the tests. By default only the inventory and the scene do.
+        """
         return plan(
             self._inventory,
             scene,
             asked.scope,
-            [subject_of(test) for test in tests],
+            _subjects(tests, known or Knowledge(self._inventory, asked.history, scene)),
             not_selected=asked.not_selected,
             not_applicable=asked.not_applicable,
             waived=asked.waived,
@@ -357,7 +368,8 @@ class Preview:
                 rewrite(path, raw)
             except OSError as error:
                 raise pytest.UsageError(f"--pveha-plan-json {path}: {error.strerror}") from None
-        refused = refusals(document, self._inventory, LiveClock().utc())
+        skipping = {one.id for one in tests if decisions.get(one.id, Decision()).skipped or not _applies(one, scene)}
+        refused = refusals(document, self._inventory, LiveClock().utc(), skipping)
         missing = self._missing_approval(document)
         running = _running(tests, decisions)
         known, played = asked.history.seconds, list(_taking_time(running, scene))
@@ -387,7 +399,9 @@ class Preview:
         if self._config.getoption("--pveha-plan-consent"):
             now = LiveClock().utc().astimezone()
             whole = estimate(tests, known, seen.pace, scene).seconds  # what is refused now may be fixed by then
-            lines += ["", *consent_block(self._inventory, document, scene, whole, now)]
+            only = self._config.getoption(NODE_OPTION)
+            block = consent_block(self._inventory, document, scene, whole, now, only=only, hands_over=seen.hands_over)
+            lines += ["", *block]
         hindered = any(one.refused or one.doubts or one.predicted for one in decisions.values()) or any(
             one.blocks or one.rejects for one in seen.troubles
         )
@@ -428,19 +442,23 @@ class Preview:
         with visited(inventory) as site:
             scene = live_scene(site)
             self._refuse_other_cluster(scene)
-            document, missing = self.document(asked, tests, scene), self.missing(tests, site.clock)
+            missing = self.missing(tests, site.clock)
             if all(test.declared is None for test in tests):
-                return _Outlook(scene, document, {}, missing)
+                return _Outlook(scene, self.document(asked, tests, scene), {}, missing)
             observer = Observer(site, lambda kind, data: None)
             with each_node_asked(observer):
-                notices = [*self._jobs(observer), *(changed_by_a_boot(site) if _may_boot(document) else ())]
+                notices = [*self._jobs(observer), *(changed_by_a_boot(site) if _may_boot(tests) else ())]
                 answers = [ask_others(inventory, site), *ask_rights(inventory, observer)]
                 troubles = [answer for answer in answers if answer.verdict in ("no", "cant_tell")]
-                gate = Gate.of(blocking_checks(observer), inventory)
+                scene, gate = with_failovers(scene, Gate.of(blocking_checks(observer), inventory), inventory, observer)
                 troubles += [answer for answer in ask_configuration(inventory, observer) if answer.rejects]
                 known = _learn(inventory, asked.history, observer, with_ceph(scene, observer, tests), gate)
+                document = self.document(asked, tests, scene, known)
+                hands_over = any(len({*map(one.fit, inventory.model.nodes)}) > 1 for one in _subjects(tests, known))
+                notices += _avoided(known, document, tests)
                 decisions, pace = _decide(known, document, tests), read_pace(site)
-            return _Outlook(known.scene, document, decisions, troubles + missing, gate.warnings, notices, pace)
+            troubles += missing
+            return _Outlook(known.scene, document, decisions, troubles, gate.warnings, notices, pace, hands_over)
 
     def _jobs(self, observer: Observer) -> list[str]:
         """Return a line for the next backup job, if it begins before the consent ends, or within a day."""
@@ -473,15 +491,35 @@ class Preview:
             )
 
 
-def _may_boot(document: Document) -> bool:
+def _avoided(known: Knowledge, document: Document, tests: Sequence[SuiteTest]) -> Iterator[str]:
+    """Yield why tests take other nodes instead of one, with what to do about it."""
+    targets = {row["id"]: {target["name"] for target in row["targets"]} for row in document["tests"]}
+    choosing = [test for test in tests if is_single(test.role) and _applies(test, known.scene)]
+    for node in known.inventory.model.nodes:
+        avoiding = [test for test in choosing if node not in targets[test.id]]
+        instead = [test for test in avoiding if not any(known.unsafe(test, other) for other in targets[test.id])]
+        for why in dict.fromkeys(why for test in instead for why in known.unsafe(test, node)):
+            yield f"tests take other nodes than {node}: {why.text}"
+            yield f"  what to do: {why.remedy}"
+
+
+def _may_boot(tests: Iterable[SuiteTest]) -> bool:
     """Return whether a test may reset or reboot a node."""
     kinds = {CleanPowerOff.kind, CleanReboot.kind, *(fault.kind for fault in losses())}
-    return any(test.get("site_reset") or kinds.intersection(test.get("breaks", ())) for test in document["tests"])
+    return any(test.declared.site_reset or kinds & {*test.declared.breaks} for test in tests if test.declared)
 
 
-def _learn(inventory: InventoryFile, history: History, observer: Observer, scene: PlanScene, gate: Gate) -> Knowledge:
+def _learn(
+    inventory: InventoryFile,
+    history: History,
+    observer: Observer,
+    scene: PlanScene,
+    gate: Gate,
+    terms: Terms | None = None,
+) -> Knowledge:
     """Return knowledge that asks the site each question once."""
-    objections = DryRun(observer, site_terms(inventory, gate)).objections
+    objections = DryRun(observer, terms or site_terms(inventory, gate)).objections
+    asked = Asked(inventory.model, observer)
     return Knowledge(
         inventory,
         history,
@@ -490,9 +528,16 @@ def _learn(inventory: InventoryFile, history: History, observer: Observer, scene
         objections,
         cache(lambda node: _osds(observer, node)),
         cache(lambda prediction: prediction.findings(inventory, observer)),
-        cache(partial(skip_of, inventory, observer)),
+        cache(lambda need, target: need.lacked_by(asked, target)),
         Preflights(observer, objections).refusals,
     )
+
+
+def before_a_test(run: Run) -> Knowledge:
+    """Return what decides about the test that is about to begin."""
+    observer, scene = Observer(run.site, lambda kind, data: None), found_scene(run.declared, run.found)
+    known = _learn(run.declared, run.asked.history, observer, scene, run.guard.gate, run.guard.terms)
+    return replace(known, predicts=lambda prediction: (), running=True)
 
 
 def foresee(
@@ -505,9 +550,8 @@ def foresee(
     """
     inventory, history, observer = run.declared, run.asked.history, Observer(run.site, lambda kind, data: None)
     scene = with_ceph(live_scene(run.site), observer, tests)
-    document = plan(inventory, scene, run.asked.scope, [subject_of(test) for test in tests])
     known = replace(_learn(inventory, history, observer, scene, run.guard.gate), keep_going=keep_going)
-    decisions = _decide(known, document, tests)
+    decisions = _decide(known, plan(inventory, scene, run.asked.scope, _subjects(tests, known)), tests)
     return decisions, estimate(_running(tests, decisions), history.seconds, pace, scene)
 
 
@@ -530,9 +574,20 @@ def _osds(observer: Observer, node: str) -> list[int]:
         return []
 
 
-def subject_of(test: SuiteTest) -> Subject:
+def judging_with(test: SuiteTest, tests: Iterable[SuiteTest]) -> list[SuiteTest]:
+    """Return those of the tests that get the same nodes: the test itself, and all that judge its event."""
+    return [test, *(other for other in tests if other is not test and test.event and other.event == test.event)]
+
+
+def _subjects(tests: Sequence[SuiteTest], known: Knowledge) -> list[Subject]:
+    return [subject_of(test, known.fits(judging_with(test, tests)) if test.role else any_node) for test in tests]
+
+
+def subject_of(test: SuiteTest, fit: Fits = any_node) -> Subject:
     """Return the test as a plan lists it."""
     named = {name: str(test.params[key]) for key, name in TARGETS.items() if key in test.params}
+    if test.role:
+        named = {"role": test.role, **{name: target for name, target in named.items() if target != test.role}}
     return Subject(
         test.id,
         test.title,
@@ -540,5 +595,6 @@ def subject_of(test: SuiteTest) -> Subject:
         event=test.event,
         of_all_roles=test.of_all_roles,
         risk=str(risk(test)),
+        fit=fit,
         **named,
     )

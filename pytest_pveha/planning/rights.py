@@ -18,6 +18,7 @@ from pytest_pveha.handles.guest import Guest
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.answer import Answer, no, yes
+from pytest_pveha.observe.backups import backups_with
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.planning.answer import PreflightAnswer, answer_to
 from pytest_pveha.readiness.backups import protected
@@ -121,11 +122,12 @@ def _restores(observer: Observer, backups: Backups) -> Answer:
     count = 0
     for guest in protected(observer):
         node = terms.node or (rows[guest.sid].node if guest.sid in rows else next(iter(site.nodes.names)))
-        node = node_with_newest(site, backups, guest.sid, node)
-        if not (backups_of := backups.of(guest.sid, node)):
+        storage = backups_with(site, guest.sid)
+        node = node_with_newest(site, storage, guest.sid, node)
+        if not (backups_of := storage.of(guest.sid, node)):
             continue  # ask_backups() reports guests without a backup
         copy = str(GuestId(GuestId.of(guest.sid).kind, str(terms.ids[0])))
-        if backups_of[0].key and not backups.key_on(site.nodes[node]):
+        if backups_of[0].key and not storage.key_on(site.nodes[node]):
             raise SiteError(f"the backup of {guest.sid} is encrypted, and {node} has no key to read its configuration")
         settings = backups.settings(backups_of[0], node)
         inside = AGENT_USED if guest.canary or terms.runs_programs(guest.sid) else AGENT_ASKED

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
 from ipaddress import ip_address
-from itertools import chain
 
-from pytest_pveha.clock import READ
+from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.backups import Backup, Backups, unseen
+from pytest_pveha.handles.backups import Backups
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.handles.pbs import AUDIT, may_restore
-from pytest_pveha.observe.answer import Answer, cant_tell, no, unless, wrong, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, unless, wrong, yes
+from pytest_pveha.observe.backups import Listed, listed_on, newest_backups
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Check, by_subject, check
 from pytest_pveha.terms.finding import Finding, define
@@ -24,6 +23,7 @@ NO_BACKUP = define(
     "no-backup",
     "{subject} has no backup",
     "Add it to a backup job (Datacenter, Backup), and run that job once",
+    "warning",
 )
 DAMAGED = define(
     "backup-damaged",
@@ -64,18 +64,26 @@ def protected(observer: Observer) -> list[Guest]:
     "Look for failed or missing runs of the guest's backup job (Datacenter, Backup), then run the job",
     short="Recent backups",
     headline="the newest backup of {subject} is {hours:.1f} h old, and the limit is {limit:duration}",
+    level="warning",
     about="backups",
 )
 def _recent(observer: Observer) -> Answer:
-    backups, newest = newest_backups(observer)
-    now = observer.site.clock.now().utc / 1e9
-    limit = backups.block.max_age
+    seen = _of_protected(observer)
+    newest, now, limit = seen.newest, observer.site.clock.now().utc / SECOND, _own(observer).block.max_age
     old = [
         _recent.code(guest.sid, hours=round(age / HOUR, 1), limit=limit)
         for guest in protected(observer)
         if guest.sid in newest and (age := now - newest[guest.sid].taken) > limit
     ]
-    absent, hidden = _missing(observer, backups, [guest.sid for guest in protected(observer)], newest)
+    absent, hidden = seen.missing(guest.sid for guest in protected(observer))
+    old = [
+        _recent.code.unknown(
+            f"we can't tell whether {one.subject} has a recent backup", one.subject, f"{one.text}; {why}"
+        )
+        if (why := seen.hiding([one.subject]))
+        else one
+        for one in old
+    ]
     good = yes(f"{len(protected(observer))} guests, none older than {limit / HOUR:g} h")
     return unless([*map(NO_BACKUP, absent), *old], cant_tell(hidden) if hidden else good)
 
@@ -86,6 +94,7 @@ def _recent(observer: Observer) -> Answer:
     "Set `backup=1` on the disk (a container's mount points are left out by default)",
     short="Complete backups",
     headline="the backups of {subject} leave out a disk",
+    level="warning",
     about="backups",
 )
 def _whole(observer: Observer) -> Answer:
@@ -116,15 +125,15 @@ def _whole(observer: Observer) -> Answer:
     about="backups",
 )
 def _verified(observer: Observer) -> Answer:
-    backups, newest = newest_backups(observer)
-    mine = [newest[guest.sid] for guest in protected(observer) if guest.sid in newest]
+    seen = _of_protected(observer)
+    mine = [seen.newest[guest.sid] for guest in protected(observer) if guest.sid in seen.newest]
     found = [found for backup in mine if not backup.is_file for found in _verification(backup.sid, backup.verification)]
     if found:
         return wrong(*found)
-    if hidden := _hidden(observer, backups, newest):
+    if hidden := _hidden(observer, seen):
         return cant_tell(hidden)
     if not mine:
-        return cant_tell("there is no backup of a protected guest")
+        return Answer("not_there", "there is no backup of a protected guest")
     if all(backup.is_file for backup in mine):
         return wrong(UNVERIFIABLE())
     return yes(f"the newest backups of {len(mine)} guests were verified")
@@ -146,12 +155,17 @@ def _verification(sid: str, state: str | None) -> list[Finding]:
     about="backups",
 )
 def _key(observer: Observer) -> Answer:
-    backups, newest = newest_backups(observer)
-    if not any(backup.key for backup in newest.values()):
-        if hidden := _hidden(observer, backups, newest):
+    site, seen = observer.site, _of_protected(observer)
+    if not (encrypted := sorted({backup.storage for backup in seen.newest.values() if backup.key})):
+        if hidden := _hidden(observer, seen):
             return cant_tell(hidden)
         return yes("no backup is encrypted, so none needs a key")
-    without = [node.name for node in observer.site.nodes if not backups.key_on(node)]
+    without = [
+        f"{node.name} for {storage}"
+        for storage in encrypted
+        for node in site.nodes
+        if not site.storages.backups(storage).key_on(node)
+    ]
     if without:
         return no(f"there is no key on {', '.join(without)}")
     return yes("every node has the key; only the key's owner knows whether a copy exists elsewhere")
@@ -166,13 +180,16 @@ def _key(observer: Observer) -> Answer:
     level="warning",
     about="backups",
 )
-def _covered(observer: Observer) -> Answer:
-    """Every guest that HA manages, in the inventory or not, has a backup."""
-    backups, newest = newest_backups(observer)
-    managed = observer.site.cluster.ha_rules().resources
-    absent, hidden = _missing(observer, backups, sorted(managed), newest)
+def covered(observer: Observer) -> Answer:
+    """Every guest that HA manages, in the inventory or not, has a backup. This needs no block ``backup``."""
+    if not (managed := sorted(observer.site.cluster.wanted())):
+        return not_there()
+    absent, hidden = newest_backups(observer.site, managed).missing(managed)
     good = yes(f"{len(managed)} HA guests, each backed up")
-    return unless(map(_covered.code, absent), cant_tell(hidden) if hidden else good)
+    return unless(
+        (covered.code(sid, "no storage of the cluster has one") for sid in absent),
+        cant_tell(hidden) if hidden else good,
+    )
 
 
 @check(
@@ -228,45 +245,19 @@ def _neighbour(observer: Observer, node: str, server: str) -> set[str]:
     return {words[at + 1].lower() for at, word in enumerate(words[:-1]) if word == "lladdr"}
 
 
-def newest_backups(observer: Observer) -> tuple[Backups, dict[str, Backup]]:
-    """Return each guest's newest backup."""
-    backups = observer.site.backups
-    if backups is None:
+def _of_protected(observer: Observer) -> Listed:
+    return newest_backups(observer.site, (guest.sid for guest in protected(observer)))
+
+
+def _own(observer: Observer) -> Backups:
+    if observer.site.backups is None:
         raise SiteError("the inventory has no block backup")
-    newest: dict[str, Backup] = {}
-    for backup in _every(observer, backups):
-        newest.setdefault(backup.sid, backup)
-    return backups, newest
+    return observer.site.backups
 
 
-def _hidden(observer: Observer, backups: Backups, newest: Mapping[str, Backup]) -> str:
-    """Return why our token can't see the backups of some protected guests; empty if it sees all."""
-    return _missing(observer, backups, [guest.sid for guest in protected(observer)], newest)[1]
-
-
-def _missing(
-    observer: Observer, backups: Backups, sids: Iterable[str], newest: Mapping[str, Backup]
-) -> tuple[list[str], str]:
-    """Return which of these guests have no backup, and why our token can't see those of others (empty if it can)."""
-    missing = [sid for sid in sids if sid not in newest]
-    hidden = backups.hidden(missing)
-    return [sid for sid in missing if sid not in hidden], unseen(hidden) if hidden else ""
-
-
-def _every(observer: Observer, backups: Backups) -> Iterable[Backup]:
-    """Return the list of the first node that answers; if each node has its own backups, those of all, newest first."""
-    site = observer.site
-    if not backups.shared():
-        storage = site.storages.defined()[backups.block.storage]
-        lists = [backups.every(node) for node in site.nodes.names if storage.on(node)]
-        return sorted(chain(*lists), key=lambda backup: -backup.taken)
-    trouble: SiteError | None = None
-    for node in observer.site.nodes.names:
-        try:
-            return backups.every(node)
-        except SiteError as error:
-            trouble = error
-    raise trouble or SiteError("there is no node")
+def _hidden(observer: Observer, seen: Listed) -> str:
+    """Return why some protected guests may have backups that aren't listed; empty if none can."""
+    return seen.missing(guest.sid for guest in protected(observer))[1]
 
 
 @check(
@@ -285,10 +276,11 @@ def server_agrees(observer: Observer) -> Answer:
         return cant_tell("the inventory doesn't say how to reach the backup server; add backup.pbs")
     if AUDIT not in site.pbs.rights():
         return cant_tell(f"our token has no {AUDIT} there, so the server lists only the token's own backups")
-    backups, newest = newest_backups(observer)
+    backups = _own(observer)
+    newest = listed_on(site, backups).newest
     owner = backups.storage().get("username", "")
     there = {(copy.sid, copy.taken): copy for copy in site.pbs.snapshots()}
-    absent, hidden = _missing(observer, backups, [guest.sid for guest in protected(observer)], newest)
+    absent, hidden = _of_protected(observer).missing(guest.sid for guest in protected(observer))
     found = [NO_BACKUP(sid) for sid in absent]
     for guest in protected(observer):
         if (mine := newest.get(guest.sid)) is None:
@@ -309,9 +301,9 @@ def verified(guest: Guest) -> Check:
     """Return the check that this guest's newest backup was verified."""
 
     def ask(observer: Observer) -> Answer:
-        backups, newest = newest_backups(observer)
-        if guest.sid not in newest:
-            _, hidden = _missing(observer, backups, [guest.sid], newest)
+        seen = newest_backups(observer.site, [guest.sid])
+        if guest.sid not in (newest := seen.newest):
+            hidden = seen.hiding([guest.sid])
             return cant_tell(hidden) if hidden else wrong(NO_BACKUP(guest.sid))
         if newest[guest.sid].is_file:
             return Answer("not_there", NOT_VERIFIED)
@@ -324,5 +316,5 @@ def verified(guest: Guest) -> Check:
 
 
 # Copies of the first release's suites import these names.
-BACKUP_CHECKS = (_recent, _whole, _verified, _key, _covered, outside)
+BACKUP_CHECKS = (_recent, _whole, _verified, _key, covered, outside)
 SERVER_CHECK = server_agrees

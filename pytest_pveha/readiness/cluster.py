@@ -6,11 +6,13 @@ and refuse every fault.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from ipaddress import ip_address
 
-from pytest_pveha.clock import READ
+from pytest_pveha.clock import READ, SECOND
+from pytest_pveha.errors import SiteError
 from pytest_pveha.handles import corosync
-from pytest_pveha.handles.cluster import FRESH
+from pytest_pveha.handles.cluster import FRESH, Manager
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.ha_homes import kept_away, strangers
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, unless, wrong, yes
@@ -21,6 +23,8 @@ from pytest_pveha.observe.quorum import links_down
 from pytest_pveha.readiness.check import by_subject, check, check_of_nodes
 from pytest_pveha.readiness.responding import not_responding
 from pytest_pveha.terms.finding import define
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.tasks import MIGRATIONS, Task, What, task_type
 
 CLOCK = 1.0
 """Seconds by which a node's clock may differ from ours. Node clocks decide the age of locks and statuses."""
@@ -43,6 +47,9 @@ _IDLE = {"ignored", "disabled"}
 
 _HEALTHY = {"started", "stopped"}
 """States of HA services that are configured, not errors."""
+
+_ON_ITS_WAY = {"migrate", "relocate", "request_stop", "request_start", "request_start_balance"}
+"""States in which a service waits for a task of its node's LRM, or for its result (pve-ha-manager 5.2, Manager.pm)."""
 
 CLONED = define(
     "machine-id-shared",
@@ -180,6 +187,8 @@ def _master(observer: Observer) -> Answer:
     view = observer.look()
     if view.manager is None:
         return view.unseen()
+    if _is_idle(observer, view.manager):
+        return yes("HA has no resources, so the CRM is idle")
     state = view.manager.nodes.get(view.manager.master)
     if state != "online":
         return no(f"the CRM master is {view.manager.master or '(none)'}, and HA calls it {state or 'nothing'}")
@@ -188,6 +197,11 @@ def _master(observer: Observer) -> Answer:
             return cant_tell(clock)
         return no(f"the CRM master {view.manager.master} hasn't written its status for {silent:.0f} s by our clock")
     return yes(f"master {view.manager.master}")
+
+
+def _is_idle(observer: Observer, manager: Manager) -> bool:
+    """Return whether the CRM has nothing to do. One that hangs doesn't list new resources as services either."""
+    return manager.idle and not observer.site.cluster.wanted()
 
 
 @check(
@@ -204,6 +218,8 @@ def _lrms(observer: Observer) -> Answer:
     view = observer.look()
     if view.manager is None:
         return view.unseen()
+    if _is_idle(observer, view.manager):
+        return yes("HA has no resources, so the LRMs are idle")
     silent = view.manager.silence
     bad, clock = [], ""
     busy = {row.node for row in view.manager.services.values() if row.state == "started"}
@@ -287,6 +303,8 @@ def _services(observer: Observer) -> Answer:
     # the manager doesn't list ignored resources, and lists disabled ones as stopped (Manager.pm)
     wanted = site.cluster.wanted()
     states = {sid: row.state for sid, row in sorted(services.items()) if row.state not in _HEALTHY}
+    busy = _at_work(observer) if _ON_ITS_WAY & {*states.values()} else {}
+    states = {sid: state for sid, state in states.items() if not (state in _ON_ITS_WAY and sid in busy)}
     # a lock that outlived its task keeps HA from starting or moving the guest for ever
     locks = {sid: row.lock for sid, row in site.cluster.guests().items()} if states else {}
     states |= {sid: "queued" for sid in wanted if wanted[sid] != "ignored" and sid not in services}
@@ -300,6 +318,32 @@ def _services(observer: Observer) -> Answer:
         if sid not in wanted or wanted[sid] in _IDLE
     ]
     return unless(found, yes(f"{len(services)} services, none in trouble"))
+
+
+def _at_work(observer: Observer) -> dict[str, str]:
+    """Return the guests that a task starts, stops or moves, each with the task's type.
+
+    A task that has just ended counts, because HA learns of that a round later. A service that waits for one of its
+    node's few workers counts too, with an empty type.
+    """
+    cluster = observer.site.cluster
+    if not cluster.proxmox:
+        return {}
+    now, online = observer.site.clock.now().utc / SECOND, cluster.membership().online
+    tasks = [
+        Task(task.type, task.id, task.node, 0, 0)
+        for task in cluster.recent_tasks(now - FRESH)
+        if not task.error and online.get(task.node) and task_type(task.type).does & (What.DOWN | What.STARTED)
+    ]
+    working = {task.node for task in tasks if task_type(task.type).begun == "also by HA"}
+    services = cluster.manager().services if working else {}
+    busy = {sid: "" for sid, row in services.items() if row.state in _ON_ITS_WAY and row.node in working}
+    for sid, row in cluster.guests().items() if tasks else ():
+        for task in reversed(tasks):
+            # a backup of several guests names none, and locks the one that it works on
+            if task.is_about(GuestId.of(sid).number) and (task.id or (row.lock and row.node == task.node)):
+                busy[sid] = busy[sid] if busy.get(sid) in MIGRATIONS else task.type
+    return busy
 
 
 @check(
@@ -319,9 +363,17 @@ def _processes(observer: Observer) -> Answer:
         observer.note_processes(observer.site.nodes[name], processes, briefly=True)
         for sid in processes.ages:
             where.setdefault(sid, []).append(name)
-    twice = [_processes.code(guest=sid, nodes=nodes) for sid, nodes in sorted(where.items()) if len(nodes) > 1]
-    lost = [NOT_RUNNING(sid) for sid in observer.site.guests.sids if sid not in where]
-    return unless([*twice, *lost], yes(f"{len(where)} guests, each on one node"))
+    twice = {sid: nodes for sid, nodes in sorted(where.items()) if len(nodes) > 1}
+    lost = [sid for sid in observer.site.guests.sids if sid not in where]
+    busy: dict[str, str] = {}
+    with suppress(SiteError):  # what was seen stands
+        busy = _at_work(observer) if twice or lost else {}
+    # the target of a live migration has a process that waits for the VM's memory
+    migrating = {sid for sid, nodes in twice.items() if len(nodes) == 2 and MIGRATIONS.get(busy.get(sid, "")) == "vm"}
+    found = [_processes.code(guest=sid, nodes=nodes) for sid, nodes in twice.items() if sid not in migrating]
+    found += [NOT_RUNNING(sid) for sid in lost if sid not in busy]
+    but = f", except while a task works on {', '.join([*twice, *lost])}" if twice or lost else ""
+    return unless(found, yes(f"{len(where)} guests, each on one node{but}"))
 
 
 @check(
@@ -374,7 +426,7 @@ def _room(observer: Observer) -> Answer:
     "answering",
     "Every HA guest that should run responds",
     "Check whether it is paused (`qm status VMID --verbose`), then its network, its service, and its `probes:` in the "
-    "inventory",
+    "inventory. A guest without an agent or a reachable port needs `process: true` there",
     short="Guests respond",
     headline="{subject} doesn't respond, so its recovery can't be measured",
     blocks=True,
@@ -389,6 +441,13 @@ def _answering(observer: Observer) -> Answer:
     due = [guest for guest in observer.site.guests if guest.sid in services and services[guest.sid].state == "started"]
     found = not_responding(observer, due, _answering.code)
     found += not_responding(observer, observer.site.without_ha, SILENT_WITHOUT_HA)
+    busy = _at_work(observer) if found else {}
+    found = [
+        _answering.code.unknown(f"{one.subject} doesn't respond while the task {task} works on it", one.subject)
+        if (task := busy.get(one.subject))
+        else one
+        for one in found
+    ]
     probed = [guest for guest in (*due, *observer.site.without_ha) if guest.probes or guest.asked_slowly]
     return unless(found, yes(f"{len(probed)} guests respond"))
 

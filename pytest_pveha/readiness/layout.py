@@ -9,12 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from pytest_pveha.handles.capacity import MEMORY_SHARE, free_memory, unplaced
+from pytest_pveha.failover.model import Loss
 from pytest_pveha.observe.answer import Answer, cant_tell, no, unless, wrong, yes
+from pytest_pveha.observe.cluster_state import ClusterState
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check
 from pytest_pveha.readiness.unseen import UNDECLARED
-from pytest_pveha.terms.finding import define
+from pytest_pveha.terms.finding import define, some
 
 PRODUCTION = ("corosync", "guest", "ceph_public", "ceph_cluster", "migration")
 """Prefixes of the names of production networks."""
@@ -213,43 +214,28 @@ def _power(observer: Observer) -> Answer:
     about="rooms",
 )
 def _fits(observer: Observer) -> Answer:
-    """Each room has enough memory and processors for the other's HA guests.
-
-    Only a shortage of all memory together is certain. The hypervisor's share and the placement are estimates.
-    """
-    site, layout = observer.site, observer.site.layout
-    memory = site.cluster.memory()
-    guests = site.cluster.guests()
-    managed = site.cluster.ha_rules().resources
+    """Each room has enough memory and processors for the other's HA guests."""
+    site, cluster = observer.site, ClusterState(observer.site)
     cores = site.cluster.processors()
-    if absent := [name for name in site.nodes.names if name not in memory]:
+    if absent := [name for name in site.nodes.names if name not in cluster.loads]:
         return cant_tell(f"{', '.join(absent)} doesn't report its memory")
     results, found = [], []
-    for room, lost in layout.rooms.items():
-        free = {name: size for name, size in free_memory(memory).items() if name not in lost}
-        coming = [row for sid, row in guests.items() if row.node in lost and sid in managed and row.status == "running"]
-        needed = sum(row.memory for row in coming)
-        if over := unplaced({row.sid: row.memory for row in coming}, free):
-            short = needed > sum(total - used for name, (total, used) in memory.items() if name not in lost)
-            details = (
-                f"its {len(coming)} HA guests need {_gib(needed)}, and {_gib(sum(free.values()))} are "
-                f"free ({MEMORY_SHARE:.0%} of {_list(free)} less what is used): largest first, "
-                f"there is no room for {_list(guest.sid for guest in over)}"
-            )
-            found.append((_fits.code if short else TIGHT)("", details, room=room))
-        most = max((cores.get(name, 0) for name in free), default=0)
-        if wide := [f"{row.sid} ({cores[row.sid]})" for row in coming if cores.get(row.sid, 0) > most > 0]:
+    for room, lost in site.layout.rooms.items():
+        # whether HA's rules let a guest leave its room is another question
+        coming = [one for one in cluster.failover(Loss(frozenset(lost), by_operator=True)).values() if one.nodes]
+        if short := [f"{one.sid}: {one.why}" for one in coming if one.fate == "no-memory"]:
+            found.append(_fits.code("", some(short), room=room))
+        elif tight := [f"{one.sid}: {one.overcommits}" for one in coming if one.overcommits]:
+            found.append(TIGHT("", some(tight), room=room))
+        most = max((cores.get(name, 0) for name in cluster.loads if name not in lost), default=0)
+        if wide := [f"{one.sid} ({cores[one.sid]})" for one in coming if cores.get(one.sid, 0) > most > 0]:
             found.append(_fits.code("", f"no node has the processors of {_list(wide)}: at most {most}", room=room))
-        results.append(f"without {room} {_gib(needed)} of {_gib(sum(free.values()))} free")
+        results.append(f"the {len(coming)} HA guests of {room} fit elsewhere")
     return unless(found, yes("; ".join(results)))
 
 
 def _list(names: Iterable[str]) -> str:
     return ", ".join(names)
-
-
-def _gib(size: int) -> str:
-    return f"{size / 2**30:.1f} GiB"
 
 
 # Copies of the first release's suites import this name.

@@ -11,13 +11,20 @@ from pytest_pveha.observe.watchers.sampler import PROBE_TIMEOUT, PortTarget, ask
 from pytest_pveha.observe.watchers.slow_probes import slow_probes
 from pytest_pveha.observe.watchers.streaks import PLAINLY
 from pytest_pveha.readiness.check import by_subject
-from pytest_pveha.terms.finding import Code, Finding
+from pytest_pveha.terms.finding import Code, Finding, define
 
 ANSWERS = 3.0
 """Seconds that a guest may take to accept a connection. TCP resends a lost packet after one (RFC 6298)."""
 
 TRIES = 3
 """A port that misses the sampler's timeout so often in a row is too slow for it, and hasn't just lost a packet."""
+
+PROCESS_ONLY = define(
+    "process-only",
+    "only the process of {subject} is observed, so nobody measures when it responds again",
+    "Install the QEMU guest agent and add the probe `agent: true`, or add a probe of a port that this machine reaches",
+    "warning",
+)
 
 
 def not_responding(observer: Observer, guests: Sequence[Guest], code: Code) -> list[Finding]:
@@ -39,6 +46,7 @@ def not_responding(observer: Observer, guests: Sequence[Guest], code: Code) -> l
     guest_of = {probe.name: probe.subject for probe in probes} | {probe.name: probe.subject for probe in slow}
     seen = [(guest_of[name], answer, f"{name}: {saw}") for name, (answer, saw) in sorted(answers.items())]
     found = by_subject(code, [(sid, saw) for sid, answer, saw in seen if answer == "bad"])
+    found += [PROCESS_ONLY(one.sid) for one in guests if one.process and not (one.agent or one.on_network)]
     found += [
         code.unknown(
             f"{probe.subject} needs more than {PROBE_TIMEOUT / SECOND:g} s to accept a connection on port "

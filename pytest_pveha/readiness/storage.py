@@ -9,13 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from functools import partial
+from functools import cache, partial
 
 from pytest_pveha.clock import SECOND
+from pytest_pveha.failover.obstacles import obstacles
 from pytest_pveha.handles import access, storages
 from pytest_pveha.handles.cluster import Manager
-from pytest_pveha.handles.guest_devices import Drive
-from pytest_pveha.handles.replication import Job, Status
+from pytest_pveha.handles.replication import Status
 from pytest_pveha.handles.storages import HOLDS_GUESTS, Defined
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, unless, wrong, yes
 from pytest_pveha.observe.observer import Observer
@@ -72,47 +72,37 @@ def disks(observer: Observer) -> Answer:
 
 def _disks(observer: Observer, manager: Manager, may: Places) -> Answer:
     site = observer.site
-    defined: dict[str, Defined] | None = None
-    jobs: dict[str, Job] | None = None
     tied: list[tuple[str, str]] = []
     unsafe: list[tuple[str, str]] = []
     untold: dict[tuple[str, str], Finding] = {}
     shared: list[_Shared] = []
-    there = frozenset(site.nodes.names)
-    needs = site.cluster.hardware_of(manager.homes(site.guests.sids))
-    for guest in site.guests:
-        service = manager.services.get(guest.sid)
-        if service is None:
-            continue
-        nodes, hardware = may.get(guest.sid, there) & there, needs[guest.sid]
-        tied += [(guest.sid, f"it has a device of {service.node} ({device})") for device in hardware.devices]
-        for drive in hardware.drives:
-            if drive.shared:
+    there, homes = frozenset(site.nodes.names), manager.homes(site.guests.sids)
+    needs, jobs = site.cluster.hardware_of(homes), cache(site.replication.jobs)
+    stored = any(drive.storage and not drive.shared for hardware in needs.values() for drive in hardware.drives)
+    defined = site.storages.defined() if stored else {}
+
+    def targets(sid: str) -> set[str]:
+        mine = (job for job in jobs().values() if sid.endswith(f":{job.vmid}"))
+        return {job.target for job in mine if not (job.removing or job.disabled)}
+
+    for sid, home in homes.items():
+        nodes = may.get(sid, there) & there
+        for node in sorted(nodes):
+            tied += [(sid, why) for why in obstacles(needs[sid], home, node, defined, partial(targets, sid))]
+        for drive in needs[sid].drives:
+            if drive.unsafe and not drive.shared:
+                unsafe.append((sid, f"{drive.key} has cache=unsafe"))
+            if drive.shared or not drive.storage:
                 continue
-            if drive.unsafe:
-                unsafe.append((guest.sid, f"{drive.key} has cache=unsafe"))
-            if not drive.storage:
-                tied.append((guest.sid, f"{drive.key} is {drive.volume}, only on {service.node}"))
-                continue
-            defined = site.storages.defined() if defined is None else defined
-            storage = defined.get(drive.storage)
-            if storage is None:
-                hidden = NO_RIGHT(guest.sid, what=f"storage {drive.storage}", privilege="Datastore.Audit")
-                untold[guest.sid, drive.storage] = hidden
+            if (storage := defined.get(drive.storage)) is None:
+                untold[sid, drive.storage] = NO_RIGHT(sid, what=f"storage {drive.storage}", privilege="Datastore.Audit")
                 continue
             # running VMs continue, but starting one fails (qemu-server, QemuServer.pm, check_volume_storage_type)
             kind = _content(drive.volume)
-            if GuestId.of(guest.sid).is_vm and storage.content and kind not in storage.content:
-                tied.append((guest.sid, f"{drive.key} is on {storage.name}, whose `content` no longer has {kind}"))
-            if storage.replicable and not drive.medium:
-                jobs = site.replication.jobs() if jobs is None else jobs
-                mine = [job for job in jobs.values() if guest.sid.endswith(f":{job.vmid}")]
-                tied += [(guest.sid, why) for why in _unreplicated(drive, mine, nodes - {service.node})]
-            elif not (storage.shared or drive.made_anew):
-                what = "holds an image on" if drive.medium else "is on"
-                tied.append((guest.sid, f"{drive.key} {what} {storage.name}, which is local to each node"))
-            else:
-                shared.append(_Shared(guest.sid, f"{drive.key} is on", drive.volume, storage, nodes))
+            if GuestId.of(sid).is_vm and storage.content and kind not in storage.content:
+                tied.append((sid, f"{drive.key} is on {storage.name}, whose `content` no longer has {kind}"))
+            if storage.shared or drive.made_anew:
+                shared.append(_Shared(sid, f"{drive.key} is on", drive.volume, storage, nodes))
     tied += _not_everywhere(observer, shared)
     found = [*by_subject(disks.code, tied), *by_subject(UNSAFE_CACHE, unsafe), *untold.values()]
     return unless(found, yes(f"the disks of {len(site.guests)} HA guests are available wherever they may run"))
@@ -143,10 +133,7 @@ def _not_everywhere(observer: Observer, disks: list[_Shared]) -> Iterator[tuple[
         if disk.storage.disabled:
             yield disk.sid, f"{disk.what} {name}, which is switched off"
             continue
-        for node in sorted(disk.nodes):
-            if not disk.storage.on(node):
-                yield disk.sid, f"{disk.what} {name}, which {node}, where HA may start it, doesn't have"
-                continue
+        for node in filter(disk.storage.on, sorted(disk.nodes)):
             if (state := states[node].get(name)) is None or not state.active:
                 yield disk.sid, f"{disk.what} {name}, which is not active on {node}, where HA may start it"
                 continue
@@ -163,17 +150,6 @@ def _not_everywhere(observer: Observer, disks: list[_Shared]) -> Iterator[tuple[
 def _content(volume: str) -> str:
     """Return the content type of a VM's volume: the image of a CD, or a disk."""
     return "iso" if volume.partition(":")[2].startswith("iso/") else "images"
-
-
-def _unreplicated(drive: Drive, jobs: list[Job], others: frozenset[str]) -> Iterator[str]:
-    """Yield what keeps that disk off the other nodes where HA may start its guest."""
-    targets = {job.target for job in jobs if not (job.removing or job.disabled)}
-    if not targets:
-        yield f"{drive.key} is on a local storage, and no job replicates it"
-    elif not drive.replicated:
-        yield f"{drive.key} is left out of its replication (replicate=0)"
-    elif bare := sorted(others - targets):
-        yield f"{drive.key} has no replica on {', '.join(bare)}"
 
 
 def _replicas_recover(observer: Observer) -> Answer:

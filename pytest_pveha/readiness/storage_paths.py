@@ -1,7 +1,7 @@
 """Checks of storages on a SAN: every node has the same LUNs, over several paths, and waits for a failover.
 
 Only what is seen to be broken fails a site. A single path, short queueing or one NIC may be the design, and warn.
-Shared LVM on anything else, such as DRBD, is none of their business.
+Shared LVM on DRBD is none of their business. A storage whose paths can't be read, as on NVMe, warns and never passes.
 """
 
 from __future__ import annotations
@@ -12,13 +12,14 @@ from functools import wraps
 
 from pytest_pveha.handles import multipath, ring_cards
 from pytest_pveha.handles.multipath import Lun, San
+from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage_server import luns_of
 from pytest_pveha.handles.storages import HOLDS_GUESTS, LVM, Defined
 from pytest_pveha.inventory.storage import OUTAGE
 from pytest_pveha.observe.answer import Answer, not_there, unless, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Ask, by_subject, check
-from pytest_pveha.terms.finding import define
+from pytest_pveha.terms.finding import Finding, define
 
 SINGLE = define(
     "storage-single-path",
@@ -44,25 +45,82 @@ UNMAPPED = define(
     "If guests use the LUN, install multipath-tools on {subject}, and add the LUN with `multipath -a WWID`",
     "warning",
 )
+VANISHED = define(
+    "storage-paths-missing",
+    "{subject} has fewer paths to a LUN than other nodes",
+    "Compare `multipath -ll` on the nodes: a path that stays down is removed from its map. Check the cables and the "
+    "zoning of {subject}, and rescan",
+    "warning",
+)
+UNREAD = define(
+    "storage-paths-unread",
+    "we can't read the paths to storage {subject}, so a broken one would go unnoticed",
+    "Check and monitor them with that storage's own tools, such as `nvme list-subsys`",
+    "warning",
+)
+
+_NO_LUNS = frozenset({"nfs", "cifs", "glusterfs", "cephfs", "rbd", "drbd", "linstor"})
+"""Types of storages that the nodes don't keep on disks of a SAN."""
+_FOLDERS = frozenset({"dir", "btrfs"})
+_INSTALLED = frozenset({"local", "local-lvm", "local-zfs", "local-btrfs"})
+"""The installer's storages, on the node's system disk."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Seen:
-    """The storages that are on a SAN, and what each node has of it."""
+    """The storages that may be on a SAN, and what each node has of it."""
 
-    storages: list[Defined]
+    candidates: list[Defined]
     sans: dict[str, San]
 
+    @property
+    def storages(self) -> list[Defined]:
+        """Those whose LUNs are known."""
+        known = (storage for storage in self.candidates if storage.may_be_on_san)
+        return [storage for storage in known if any(luns_of(storage, san) for san in self.sans.values())]
+
     def luns(self) -> Iterator[tuple[str, Lun, list[Defined]]]:
-        """Yield each LUN of each node once, with the storages that it belongs to."""
+        """Yield each LUN of each node once, with the storages that it belongs to.
+
+        Plug-ins, folders and pools don't name their LUNs, so any LUN that is left over may be theirs.
+        """
+        known, others = self.storages, [one for one in self.candidates if not (one.may_be_on_san or one.in_qemu)]
         for node, san in self.sans.items():
             for lun in san.luns:
-                if of := [storage for storage in self.storages if storage.on(node) and lun in luns_of(storage, san)]:
+                of = [storage for storage in known if storage.on(node) and lun in luns_of(storage, san)]
+                if of := of or [storage for storage in others if storage.on(node)]:
                     yield node, lun, of
+
+    def unread(self) -> Iterator[Finding]:
+        """Yield a finding for each shared storage that is, at least in part, on something else than these LUNs."""
+        having = {storage for _, _, of in self.luns() for storage in of}
+        for storage in self.candidates:
+            volumes = [one for san in self.sans.values() for one in san.volumes if one.group == storage.group]
+            others = sorted({one.name for one in volumes if one.lun is None} - {"[unknown]"})
+            if not storage.shared or storage.type in _FOLDERS or any(name.startswith("/dev/drbd") for name in others):
+                continue
+            if storage.type == LVM and others:
+                yield UNREAD(storage.name, f"it is on {', '.join(others)}")
+            elif storage not in having:
+                yield UNREAD(storage.name, f"no node has a LUN of it (type {storage.type})")
 
     @property
     def names(self) -> str:
-        return ", ".join(storage.name for storage in self.storages)
+        return ", ".join(dict.fromkeys(storage.name for _, _, of in self.luns() for storage in of))
+
+
+def candidates(site: Site) -> list[Defined]:
+    """Return the storages that may be on a SAN, whatever their type."""
+    return [
+        storage
+        for storage in site.storages.defined().values()
+        if storage.may_be_on_san
+        or (
+            storage.content & HOLDS_GUESTS
+            and not (storage.disabled or storage.type in _NO_LUNS)
+            and (storage.shared or storage.name not in _INSTALLED)
+        )
+    ]
 
 
 def _of_sans(ask: Callable[[Observer, _Seen], Answer]) -> Ask:
@@ -73,17 +131,24 @@ def _of_sans(ask: Callable[[Observer, _Seen], Answer]) -> Ask:
         site = observer.site
         if not site.cluster.proxmox:
             return not_there()
-        maybe = [storage for storage in site.storages.defined().values() if storage.may_be_on_san]
+        maybe = candidates(site)
         having = site.nodes.named(name for name in site.nodes.names if any(storage.on(name) for storage in maybe))
-        sans = having.each(lambda node: multipath.read(node, lvm=True))
-        found = [storage for storage in maybe if any(luns_of(storage, san) for san in sans.values())]
-        return ask(observer, _Seen(found, sans)) if found else yes("no storage is on iSCSI or Fibre Channel")
+        lvm = any(storage.may_be_on_san for storage in maybe)
+        seen = _Seen(maybe, having.each(lambda node: multipath.read(node, lvm=lvm)))
+        if seen.names:
+            answer = ask(observer, seen)
+        elif folders := ", ".join(storage.name for storage in maybe if storage.shared and storage.type in _FOLDERS):
+            answer = Answer("not_there", f"no node has a LUN, so {folders} must be on something else")
+        else:
+            answer = yes("no storage is on iSCSI or Fibre Channel")
+        return unless([*answer.findings, *seen.unread()], answer)
 
     return asking
 
 
 def _of(lun: Lun, storages: list[Defined]) -> str:
-    return f"{lun} of {', '.join(storage.name for storage in storages)}"
+    names = ", ".join(storage.name for storage in storages)
+    return f"{lun} of {names}" if storages[0].may_be_on_san else f"{lun} (perhaps of {names})"
 
 
 @check(
@@ -117,7 +182,10 @@ def luns_alike(observer: Observer, seen: _Seen) -> Answer:
         if len({tuple(found) for found in wwids.values() if all(found)}) > 1:
             differing += [(storage.name, f"{node} has {', '.join(found) or 'none'}") for node, found in wwids.items()]
     found = by_subject(luns_alike.code, lacking) + by_subject(DIFFERS, differing)
-    return unless(found, yes(f"{seen.names}: the same WWIDs on {len(seen.sans)} nodes"))
+    if not seen.storages:
+        return Answer("not_there", f"{seen.names} doesn't name its LUNs, and may map them only where a guest runs")
+    good = yes(f"{', '.join(one.name for one in seen.storages)}: the same WWIDs on {len(seen.sans)} nodes")
+    return unless(found, good)
 
 
 @check(
@@ -132,16 +200,24 @@ def luns_alike(observer: Observer, seen: _Seen) -> Answer:
 )
 @_of_sans
 def paths_work(observer: Observer, seen: _Seen) -> Answer:
-    """A map without any working path only warns: a LUN that was removed from the SAN leaves one."""
-    last, fewer, single = (list[tuple[str, str]]() for _ in range(3))
+    """A map without any working path only warns: a LUN that was removed from the SAN leaves one. So does a LUN that
+    guests may not use. A path that stays down for dev_loss_tmo leaves its map, so only other nodes show its lack."""
+    last, perhaps, fewer, single, vanished = (list[tuple[str, str]]() for _ in range(5))
     counts = []
+    luns = sorted(seen.luns(), key=lambda one: len(one[1].working))
+    most = {lun.wwid: (node, len(lun.working)) for node, lun, _ in luns}
     for node, lun, of in seen.luns():
         counts.append(len(lun.working))
+        other, usual = most[lun.wwid]
         if down := ", ".join(str(path) for path in lun.paths if not path.works):
-            (last if len(lun.working) == 1 else fewer).append((node, f"{_of(lun, of)}: {down} is down"))
+            troubles = fewer if len(lun.working) != 1 else last if of[0].may_be_on_san else perhaps
+            troubles.append((node, f"{_of(lun, of)}: {down} is down"))
         elif len(lun.paths) == 1:
             single.append((node, f"{_of(lun, of)} has only {lun.paths[0]}"))
-    found = by_subject(paths_work.code, last) + by_subject(FEWER, fewer) + by_subject(SINGLE, single)
+        elif lun.wwid and len(lun.paths) < usual:
+            vanished.append((node, f"{_of(lun, of)} has {len(lun.paths)} paths, and {usual} on {other}"))
+    found = by_subject(paths_work.code, last) + [one.at("warning") for one in by_subject(paths_work.code, perhaps)]
+    found += by_subject(FEWER, fewer) + by_subject(VANISHED, vanished) + by_subject(SINGLE, single)
     return unless(found, yes(f"{seen.names}: at least {min(counts, default=0)} working paths to each LUN"))
 
 
@@ -160,7 +236,8 @@ def lvm_on_multipath(observer: Observer, seen: _Seen) -> Answer:
     direct, unmapped = [], []
     for node, lun, of in seen.luns():
         if not lun.device and len(lun.paths) > 1:
-            if names := [one.name for one in seen.sans[node].volumes if one.lun == lun and one.group]:
+            names = [one.name for one in seen.sans[node].volumes if one.lun == lun and one.group]
+            if names and of[0].may_be_on_san:
                 direct.append((node, f"{_of(lun, of)} is used as {names[0]}"))
             else:
                 unmapped.append((node, _of(lun, of)))

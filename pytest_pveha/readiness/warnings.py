@@ -17,7 +17,7 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.logs import CHANGING, OF_VISITS, OURS, journal_begins, searched_journal
 from pytest_pveha.handles.node import JournalLine, Node
 from pytest_pveha.observe.answer import Answer, cant_tell, not_there, unless, yes
-from pytest_pveha.observe.news import ALWAYS, HEADLINES, NEVER, QUOTED, Headline
+from pytest_pveha.observe.news import ALWAYS, HEADLINES, NEVER, QUOTED, Headline, without_standby_paths
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import by_subject, check
 from pytest_pveha.readiness.quiet import moment, untested_since
@@ -153,7 +153,7 @@ def read(observer: Observer, node: Node, since: float, until: float) -> Log:
     def search(since: float, *words: str) -> tuple[JournalLine, ...]:
         span, deadline = (since + ahead, until + ahead), clock.deadline(SEARCH_TIMEOUT)
         lines = searched_journal(node, *span, deadline, *words, most=MOST)
-        return tuple(JournalLine(line.at - ahead, line.unit, line.text) for line in lines)
+        return tuple(JournalLine(line.at - ahead, line.unit, line.text) for line in without_standby_paths(node, lines))
 
     kinds = [kind for kind in HEADLINES.values() if kind.grave]
     found = search(until - max(kind.grave for kind in kinds), *_chosen(kinds))

@@ -529,6 +529,8 @@ class FaultPlan(FaultLine):
     about: Omitted[AboutFault | None] = None
     boots: Omitted[Mapping[str, float] | None] = None
     """Seconds that the nodes it may take down need to boot, as far as that is known."""
+    left_down: Omitted[Sequence[str] | None] = None
+    """The guests that stay down until it is healed, with the consent's leave."""
 
 
 @model

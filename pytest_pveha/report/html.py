@@ -20,7 +20,7 @@ from markupsafe import Markup
 
 from pytest_pveha.evidence.manifest import AUTHORITY, TIMESTAMP, UNLISTED
 from pytest_pveha.evidence.sshsig import NAMESPACE
-from pytest_pveha.judge.rules.late_recoveries import TIMES_AWAY
+from pytest_pveha.judge.outages import TIMES_AWAY
 from pytest_pveha.judge.timeline import TestTimeline
 from pytest_pveha.record.kinds import GateCheck
 from pytest_pveha.report import alerts, compared, controls, coverage, downtime, restores, scenarios, words

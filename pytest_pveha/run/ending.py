@@ -6,8 +6,9 @@ from dataclasses import dataclass
 
 import pytest
 
-from pytest_pveha.errors import HealFailed, PvehaError
+from pytest_pveha.errors import HealFailed, PvehaError, RuledOut
 from pytest_pveha.run.run import Run
+from pytest_pveha.scenario.ruled_out import as_skip
 from pytest_pveha.terms.finding import Finding, carried_by
 
 
@@ -47,8 +48,10 @@ def class_name(error: BaseException) -> str:
 def finish(run: Run, error: BaseException | None) -> BaseException | None:
     """Heal the site after a test or an event, and return what it ends with.
 
-    A site that cannot be healed outweighs any other error.
+    A site that cannot be healed outweighs any other error. A fault that the site's design rules out skips its test.
     """
+    if isinstance(error, RuledOut):
+        error = as_skip(error)
     try:
         run.finish()
     except HealFailed as dirty:

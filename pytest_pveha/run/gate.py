@@ -9,6 +9,7 @@ from pytest_pveha.faults.safety.objections.survey import Terms
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.readiness.check import REGISTERED, CheckResult
 from pytest_pveha.readiness.cluster import NOT_RUNNING, UNMANAGED
+from pytest_pveha.readiness.placed import SECOND_FAILURE
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.guest_id import GuestId
 
@@ -45,6 +46,12 @@ class Gate:
 
 
 def site_terms(inventory: InventoryFile, gate: Gate | None = None) -> Terms:
-    """Return the interlock's terms without the consent, which says which guests may go down."""
-    device = inventory.model.quorum_device
-    return Terms(None, qdevice=device.algorithm if device else None, unfit=gate.narrow if gate else ())
+    """Return the interlock's terms without the guests that may go down with their node."""
+    device, consent, gate = inventory.model.quorum_device, inventory.model.consent, gate or Gate()
+    return Terms(
+        None,
+        qdevice=device.algorithm if device else None,
+        unfit=gate.narrow,
+        stay_down=frozenset(consent.stay_down if consent else ()),
+        safe={one.subject: frozenset(one.fields["safe"]) for one in gate.warnings if one.code == SECOND_FAILURE.name},
+    )

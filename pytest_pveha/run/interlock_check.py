@@ -9,6 +9,7 @@ from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.dry_run import NOTHING, DryRun
 from pytest_pveha.faults.safety.objections.codes import Cause, cause_of
+from pytest_pveha.faults.safety.objections.guests import NO_NODE
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.answer import Answer, wrong, yes
 from pytest_pveha.observe.observer import Observer
@@ -41,7 +42,8 @@ def interlock_check(inventory: InventoryFile) -> Check:
     def ask(observer: Observer) -> Answer:
         dry_run = DryRun(observer, terms)
         found = (finding for reach in node_losses(inventory).values() for finding in dry_run.objections(reach))
-        return answer_of(list(dict.fromkeys(found)), consented=consented)
+        # the check ``capacity`` warns of a guest without a failover
+        return answer_of([one for one in dict.fromkeys(found) if one.code != NO_NODE.name], consented=consented)
 
     return Check("interlock", TITLE, "Run “pveha plan” to see which tests would be refused", ask)
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
@@ -17,11 +17,11 @@ from pytest_pveha.errors import UsageError
 from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.faults.process import ServiceRestarted, ServiceStopped
 from pytest_pveha.handles.site import Site
-from pytest_pveha.inventory import InventoryFile, consent_refusals, node_digest
+from pytest_pveha.inventory import InventoryFile, consent_refusals, grants, node_digest
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.run.permission import UNSAID
 from pytest_pveha.scenario.destructive_marker import Declared
-from pytest_pveha.scenario.roles import Cast, Hits, cast_side, leaders
+from pytest_pveha.scenario.roles import Cast, Fits, Hits, any_node, cast_side, leaders, possible
 from pytest_pveha.terms.placement import Placement
 
 SCHEMA = 1
@@ -64,6 +64,8 @@ class Subject:
     """What it has in common with the same test for other roles."""
     risk: str = ""
     """What the test takes away, in words; see ``order.Risk``."""
+    fit: Fits = any_node
+    """How well each node suits its role."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,6 +92,8 @@ class PlanScene:
     """How many HA guests of the inventory each node runs."""
     spares_two: bool = True
     """False if Ceph is known to stop without two hosts."""
+    stay_down: frozenset[str] = frozenset()
+    """The HA guests whose rules leave them no other node."""
 
 
 def proves(kind: str) -> tuple[str, str]:
@@ -248,9 +252,15 @@ def _unseats(declared: Declared) -> bool:
 
 def _next_masters(inventory: InventoryFile, scene: PlanScene, master: str, subject: Subject) -> tuple[str, ...]:
     """Return the nodes of which the run makes one CRM master before the test; empty if it needs no other."""
-    if subject.role is None or subject.declared is None or ServiceStopped.kind not in subject.declared.may:
+    if subject.role is None or not _hands_over(inventory, subject, [master]):
         return ()
-    return leaders(subject.role, list(inventory.model.nodes), master, scene.busy, _rooms(inventory))
+    return leaders(subject.role, list(inventory.model.nodes), master, scene.busy, _rooms(inventory), subject.fit)
+
+
+def _hands_over(inventory: InventoryFile, subject: Subject, masters: Sequence[str]) -> bool:
+    """Return whether the test may stop the CRM of these nodes, so that another one becomes master."""
+    may = subject.declared is not None and ServiceStopped.kind in subject.declared.may
+    return may and all(grants(inventory, target=name, fault=ServiceStopped.family) for name in masters)
 
 
 def candidates(inventory: InventoryFile, scene: PlanScene, subject: Subject) -> list[str]:
@@ -264,8 +274,10 @@ def _targets(inventory: InventoryFile, scene: PlanScene, master: str | None, sub
     if subject.role is not None and master is not None:
         rooms, found = _rooms(inventory), set[str]()
         for leading in _next_masters(inventory, scene, master, subject) or (master,):
-            found.update(cast_side(subject.role, nodes, leading, scene.busy, rooms, hits) or nodes)
+            found.update(cast_side(subject.role, nodes, leading, scene.busy, rooms, hits, subject.fit) or nodes)
         return [name for name in nodes if name in found]
+    if subject.role is not None:
+        return possible(subject.role, nodes, subject.fit, hands_over=_hands_over(inventory, subject, nodes))
     if subject.node is not None:
         return [subject.node]
     if subject.feed is not None:
@@ -291,17 +303,21 @@ def _rooms(inventory: InventoryFile) -> dict[str, list[str]]:
     return rooms
 
 
+def permitted(inventory: InventoryFile, sid: str) -> bool:
+    """Return whether the guest may go down with its node."""
+    named = inventory.permitted
+    return (named is None or sid in named) and sid not in inventory.never_touch
+
+
 def _down(inventory: InventoryFile, scene: PlanScene, target: str) -> list[Document]:
     """Return the guests that go down with the target, which is a node or a guest."""
-    permitted, consent = inventory.permitted, inventory.model.consent
-    never = consent.never_touch.guests if consent is not None else ()
     return [
         {
             "id": guest.id,
             "name": guest.name,
             "ha": guest.ha,
             "listed": inventory.model.guest(guest.id) is not None,
-            "permitted": (permitted is None or guest.id in permitted) and guest.id not in never,
+            "permitted": permitted(inventory, guest.id),
         }
         for guest in scene.guests
         if target in (guest.node, guest.id)
@@ -316,19 +332,27 @@ def guests_down(document: Document, test: Document, target: str) -> list[Documen
     return guests
 
 
-def refusals(document: Document, inventory: InventoryFile, now: datetime) -> dict[str, list[str]]:
-    """Return for each destructive test why the consent refuses it now. An empty list means that it is granted."""
+def refusals(
+    document: Document, inventory: InventoryFile, now: datetime, skipping: Collection[str] = ()
+) -> dict[str, list[str]]:
+    """Return for each destructive test why the consent refuses it now. An empty list means that it is granted.
+
+    Args:
+        skipping: the ids of the tests that will skip themselves, and so hit no target.
+    """
     return {
-        test["id"]: list(dict.fromkeys(_refused(document, inventory, test, now)))
+        test["id"]: list(dict.fromkeys(_refused(document, inventory, test, now, hits=test["id"] not in skipping)))
         for test in document["tests"]
         if test["destructive"]
     }
 
 
-def _refused(document: Document, inventory: InventoryFile, test: Document, now: datetime) -> Iterator[str]:
+def _refused(
+    document: Document, inventory: InventoryFile, test: Document, now: datetime, *, hits: bool
+) -> Iterator[str]:
     if not test["breaks"] and not inventory.simulated:
         yield f"{inventory.path}: {UNSAID}"
-    for target in test["targets"]:
+    for target in [target["name"] for target in test["targets"]] if hits else [None]:
         for family in test["families"] or [None]:
             yield from consent_refusals(
                 inventory,
@@ -336,13 +360,13 @@ def _refused(document: Document, inventory: InventoryFile, test: Document, now: 
                 cluster_name=document["cluster"] if document["connected"] else None,
                 node_names=document["nodes"] if document["connected"] else None,
                 fault=family,
-                target=target["name"],
+                target=target,
                 site_reset=test["site_reset"],
                 combined=test.get("combined", False),
             )
-        if hit := [row["id"] for row in guests_down(document, test, target["name"]) if not row["permitted"]]:
+        if target and (hit := [row["id"] for row in guests_down(document, test, target) if not row["permitted"]]):
             yield (
-                f"{', '.join(hit)} on {target['name']} would go down, and may not: neither `guests:` nor "
+                f"{', '.join(hit)} on {target} would go down, and may not: neither `guests:` nor "
                 "`consent.bystanders` names it, or `consent.never_touch` does"
             )
 

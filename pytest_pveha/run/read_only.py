@@ -10,6 +10,7 @@ from pytest_pveha.errors import UsageError
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.observe.watchers.agents import by_process_without_agent
 from pytest_pveha.record.lease import Lease
 from pytest_pveha.sim_client.process import attach, start
 
@@ -28,7 +29,7 @@ def visited(inventory: InventoryFile, *, begin: bool = True) -> Iterator[Site]:
     if not inventory.simulated:
         site = connect(inventory, LiveClock())
         try:
-            yield site
+            yield by_process_without_agent(site)
         finally:
             site.close()
         return
@@ -43,7 +44,7 @@ def visited(inventory: InventoryFile, *, begin: bool = True) -> Iterator[Site]:
             clock = embedded.clock()
             site = connect(embedded.inventory, clock)
             try:
-                yield site
+                yield by_process_without_agent(site)
             finally:
                 site.close()
                 clock.close()

@@ -49,6 +49,7 @@ from pytest_pveha.observe.state.snapshot import (
     take_with_retries,
     with_settings,
 )
+from pytest_pveha.observe.watchers.agents import by_process_without_agent
 from pytest_pveha.passes import Pass, once_per_pass
 from pytest_pveha.readiness.again import NOT_AS_READY
 from pytest_pveha.readiness.check import CheckResult
@@ -163,6 +164,7 @@ class Run:
             self._refuse_dirty()
             self.clock, bound = self._enter()
             self.site: Site = connect(bound, self.clock)
+            self.site = by_process_without_agent(self.site)
             self._begin(plan, approval)
         except BaseException:
             self._leave(stop_site=True)

@@ -13,6 +13,7 @@ from pytest_pveha.faults.fault import Fault, Reach
 from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.faults.safety.interlock import SiteSurvey
+from pytest_pveha.faults.safety.objections.guests import left_down
 from pytest_pveha.faults.safety.sentinel import harm_seen
 from pytest_pveha.faults.safety.session import Session
 from pytest_pveha.faults.verbs import TRIAL_GRACE, TRIAL_LIMIT
@@ -169,7 +170,10 @@ class Injection:
                     self._guard.interlock(fault.reach, self._session.standing)  # the trial took minutes
                 if request.dies:
                     self._guard.forecast(fault, name, standing)
-                with self._session.injected(fault, name, at_most=request.at_most, grace=request.grace):
+                with (
+                    self._leaving_down(left_down(survey, fault.reach.beside(standing))),
+                    self._session.injected(fault, name, at_most=request.at_most, grace=request.grace),
+                ):
                     self._watch.ledger.calmly(after=DIES_LATER if fault.may_reset else 0)
                     yield
                     note_fences(observer, victims)
@@ -180,6 +184,15 @@ class Injection:
                 self.victims.update(hit.nodes)
                 self.explained.add(fault.news.made_on(hit.nodes, majority=majority, changes=ring.settles))
                 raise
+
+    @contextmanager
+    def _leaving_down(self, sids: frozenset[str]) -> Iterator[None]:
+        before = self._observer.left_down
+        self._observer.left_down |= sids
+        try:
+            yield
+        finally:
+            self._observer.left_down = before
 
     def _node_ids(self) -> dict[str, int]:
         """Return the numbers by which corosync's lines name the nodes; none if they can't be read."""

@@ -80,7 +80,7 @@ class Patience:
         if not self._ends or condition.patient:
             return None
         now = self._clock.now().mono
-        down = [guest for guest in self._observer.site.guests if self._is_down(guest)]
+        down = [guest for guest in self._observer.awaited(self._observer.site.guests) if self._is_down(guest)]
         self._down_since = {guest.sid: self._down_since.get(guest.sid, now) for guest in down}
         late = {guest.sid for guest in down if now - self._down_since[guest.sid] > self._allowed(guest) * SECOND}
         if late or (down and self._failed):

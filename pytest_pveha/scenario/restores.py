@@ -11,8 +11,8 @@ import pytest
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.handles.guest import Guest, Guests
+from pytest_pveha.observe.backups import newest_backups
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.readiness.backups import newest_backups
 from pytest_pveha.record.kinds import Note
 from pytest_pveha.terms.durations import limit
 from pytest_pveha.terms.guest_id import GuestId
@@ -43,7 +43,7 @@ def whole_tier(observer: Observer, name: str, restore_rto: float) -> Tier:
         return start_order((settings or {}).get("startup", "")), GuestId.of(guest.sid).vmid
 
     guests = Guests(sorted((guest for guest in site.guests if guest.tier == name), key=turn))
-    _, newest = newest_backups(observer)
+    newest = newest_backups(site, rows).newest
     ours = set(guests.sids)
     others = (sid for sid, row in rows.items() if sid not in ours and not row.template)
     return Tier(name, guests, restore_rto, tuple(newest[sid].size if sid in newest else None for sid in others))

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from enum import IntEnum
+from itertools import chain, islice
 from types import MappingProxyType
 
 from pytest_pveha.inventory.rooms import third_room
@@ -12,7 +14,37 @@ from pytest_pveha.inventory.rooms import third_room
 ROOM_ROLES = ("room-with-master", "other-room")
 
 LED = ("crm-master", "other-1")
-"""Roles for which another node can be made CRM master, so that a node with HA guests plays them; see ``leaders``."""
+"""Roles for which another node can be made CRM master, so that a node that suits the test plays them."""
+
+
+class Fit(IntEnum):
+    """How well a node suits a test, from the best to the worst."""
+
+    GOOD = 0
+    PARTLY = 1
+    """It lacks what some of the tests need that judge the same event."""
+    UNSAFE = 2
+    """The fault would be refused there, as the site is now."""
+    UNGRANTED = 3
+    """The consent doesn't grant it."""
+    LACKING = 4
+    """It lacks what the test needs."""
+    BARRED = 5
+    """It lacks the power control for the fault, or the run is for another node."""
+
+    @property
+    def suits(self) -> bool:
+        """Whether the node has its turn in this test, even if that ends with a refusal."""
+        return self <= Fit.UNSAFE
+
+
+Fits = Callable[[str], Fit]
+"""Says how well a node suits a test. It may ask the site, so it is called for no more nodes than necessary."""
+
+
+def any_node(_: str) -> Fit:
+    """Say that every node suits."""
+    return Fit.GOOD
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,32 +80,73 @@ class Cast:
             self._counts.setdefault(name, Counter()).update(chosen)
 
 
-def cast(role: str, nodes: Sequence[str], master: str, busy: Mapping[str, int], hits: Hits = NO_HITS) -> str | None:
-    """Return the node that plays ``role`` now; None if no node of the inventory does.
+def place_of(role: str) -> int:
+    """Return the number of a role such as ``other-2``; 0 for any other role."""
+    number = role.removeprefix("other-")
+    return int(number) if number.isdigit() else 0
+
+
+def is_single(role: str) -> bool:
+    """Return whether one node plays the role."""
+    return role in ("crm-master", "fullest") or place_of(role) > 0
+
+
+def cast(
+    role: str, nodes: Sequence[str], master: str, busy: Mapping[str, int], hits: Hits = NO_HITS, fit: Fits = any_node
+) -> str | None:
+    """Return the node that plays ``role`` now; None if no node of the inventory does. It may not suit the test.
 
     Args:
-        role: ``crm-master``, or ``other-1``, ``other-2``, …: the other nodes, those that run HA services first; or
-            ``fullest``, the one that runs most of them. In a run, ``other-N`` is a node that the test has not had yet,
-            and among these one that few faults have hit.
+        role: ``crm-master``; ``fullest``, the node that runs most HA services; or ``other-1``, ``other-2``, …: the
+            other nodes, those that suit best first, and then those that run HA services. In a run, ``other-N`` is a
+            node that the test has not had yet, and among these one that few faults have hit.
         nodes: the inventory's nodes, in its order.
         busy: how many HA services each node runs.
         hits: which nodes were chosen already.
     """
     if role == "fullest":
-        return max(nodes, key=lambda name: busy.get(name, 0), default=None)
+        fullest = sorted(nodes, key=lambda name: -busy.get(name, 0))
+        return next(chain((name for name in fullest if fit(name).suits), fullest), None)
     if role == "crm-master":
         return master if master in nodes else None
-    others = _others(nodes, master, busy, hits)
-    place = int(role.removeprefix("other-"))
-    if place > len(others):
+    others, place = _others(nodes, master, busy, hits), place_of(role)
+    if not 0 < place <= len(others):
         return None
-    return others[max(0, place - 1 - sum(hits.here.get(name, 0) for name in others))]
+    if place == 1:
+        best = next(_best_first(others, fit))
+        # if only the master may be hit, its lack is the reason to give
+        return master if fit(best) is Fit.BARRED and master in nodes and fit(master) is Fit.LACKING else best
+    had = [name for name in others if hits.here.get(name)]
+    in_turn = chain(_best_first([name for name in others if name not in had], fit), had)
+    return next(islice(in_turn, max(0, place - 1 - sum(hits.here[name] for name in had)), None))
 
 
 def _others(nodes: Sequence[str], master: str, busy: Mapping[str, int], hits: Hits) -> list[str]:
     """Return the nodes beside the master, the next one to be chosen first."""
     others = [name for name in nodes if name != master]
     return sorted(others, key=lambda name: (hits.here.get(name, 0), name not in busy, hits.alike.get(name, 0)))
+
+
+def _best_first(nodes: Sequence[str], fit: Fits) -> Iterator[str]:
+    yield from (name for name in nodes if fit(name) is Fit.GOOD)
+    yield from sorted((name for name in nodes if fit(name) is not Fit.GOOD), key=fit)
+
+
+def possible(role: str, nodes: Sequence[str], fit: Fits, *, hands_over: bool) -> list[str]:
+    """Return the nodes that may play the role when nobody knows yet which one will be CRM master.
+
+    Args:
+        hands_over: whether the run can make another node CRM master.
+    """
+    if not is_single(role) or (role == "crm-master" and not hands_over):
+        return list(nodes)
+    suitable, place = sorted(fit(name) for name in nodes if fit(name).suits), place_of(role)
+    if len(suitable) < max(place, 1):
+        left = [name for name in nodes if not fit(name).suits]
+        return [name for name in left if fit(name) is not Fit.BARRED] or left
+    # the master may be one of the best
+    worst = suitable[0] if role in LED and hands_over else suitable[min(place or len(suitable), len(suitable) - 1)]
+    return [name for name in nodes if fit(name) <= worst]
 
 
 def cast_side(
@@ -83,6 +156,7 @@ def cast_side(
     busy: Mapping[str, int],
     rooms: Mapping[str, Sequence[str]] = MappingProxyType({}),
     hits: Hits = NO_HITS,
+    fit: Fits = any_node,
 ) -> tuple[str, ...] | None:
     """Return the nodes that play a side of a cut; None if no nodes do.
 
@@ -100,9 +174,9 @@ def cast_side(
         return None if wanted is None or master not in nodes else tuple(rooms[wanted])
     first, _, more = role.removeprefix("others-").rpartition("+")
     if role.startswith("others-") or first:
-        side = [master] * bool(first) + _others(nodes, master, busy, hits)[: int(more)]
+        side = [*[master] * bool(first), *islice(_best_first(_others(nodes, master, busy, hits), fit), int(more))]
         return tuple(side) if len(side) == bool(first) + int(more) and (not first or master in nodes) else None
-    node = cast(role, nodes, master, busy, hits)
+    node = cast(role, nodes, master, busy, hits, fit)
     return None if node is None else (node,)
 
 
@@ -112,11 +186,12 @@ def leaders(
     master: str,
     busy: Mapping[str, int],
     rooms: Mapping[str, Sequence[str]] = MappingProxyType({}),
+    fit: Fits = any_node,
 ) -> tuple[str, ...]:
-    """Return the nodes of which one must become CRM master before a node can play the role; empty if one can now.
+    """Return the nodes of which one must become CRM master for the best nodes to play the role; empty if none.
 
     Args:
-        busy: how many HA services each node runs; empty if the victim need not run any.
+        busy: how many HA services each node runs; empty if a room need not run any.
     """
     if role == "room-with-master":
         apart = rooms.get(third_room(rooms), ())
@@ -126,8 +201,10 @@ def leaders(
     if role == "other-room" and busy:
         other = cast_side(role, nodes, master, busy, rooms) or ()
         return () if busy.keys() & {*other} else other
-    if role == "crm-master" and master not in busy:
-        return tuple(name for name in nodes if name in busy)
-    if role == "other-1" and [name for name in nodes if name in busy] == [master]:
-        return tuple(name for name in nodes if name != master)
+    others = tuple(name for name in nodes if name != master)
+    if role == "crm-master" and fit(master) is not Fit.GOOD:
+        best = min(map(fit, nodes))
+        return tuple(name for name in others if fit(name) is best) if best.suits and best < fit(master) else ()
+    if role == "other-1" and others and (best := fit(next(_best_first(others, fit)))) is not Fit.GOOD:
+        return others if fit(master).suits and fit(master) < best else ()
     return ()

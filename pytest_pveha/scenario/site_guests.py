@@ -10,6 +10,7 @@ from functools import cached_property
 
 import pytest
 
+from pytest_pveha.failover.model import suitable
 from pytest_pveha.handles.cluster import Service
 from pytest_pveha.handles.guest import Guest, Guests, Nodes, Stranded
 from pytest_pveha.handles.ha_homes import keepable
@@ -17,6 +18,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.replicas import Replicas
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage_server import Served
+from pytest_pveha.observe.cluster_state import ClusterState
 from pytest_pveha.scenario.migration_targets import untried
 from pytest_pveha.scenario.replicated_guests import replicas_on
 from pytest_pveha.terms.guest_id import GuestId
@@ -46,6 +48,20 @@ class SiteGuests(Guests):
             pytest.skip(f"not proven: no HA guest of the inventory runs on {', '.join(nodes.names)}")
         return guests
 
+    def placed_on(self, node: Node) -> Guests:
+        """Return the guests that HA has on this node now; maybe none."""
+        services = self._services
+        return Guests(guest for guest in self if guest.sid in services and services[guest.sid].node == node.name)
+
+    def residents_of(self, node: Node) -> Guests:
+        """Return the same; skip the test if there are none. It doesn't apply to an idle node beside busy ones."""
+        if guests := self.placed_on(node):
+            return guests
+        manager = self._site.cluster.manager()
+        if manager.having(self.sids) and not manager.at_work(node.name):
+            pytest.skip(f"not applicable: {node.name} runs no HA guest, so HA has nothing to recover from it")
+        pytest.skip(f"not proven: no HA guest of the inventory runs on {node.name}")
+
     def off(self, nodes: Nodes | Node, *, at_least: int = 1) -> Guests:
         """Return the guests that run on other nodes now; skip the test if there are fewer than ``at_least``."""
         nodes, services = _several(nodes), self._services
@@ -73,6 +89,8 @@ class SiteGuests(Guests):
         allowed = rules.candidates().get(guest.sid, frozenset(self._site.nodes.names)) - {home.name}
         if not allowed:
             pytest.skip(f"not proven: by its rules {guest.sid} may run on no other node than {home.name}")
+        if not (allowed := allowed & suitable(ClusterState(self._site, needs=True).state, guest.sid)):
+            pytest.skip(f"not applicable: {guest.sid} is kept apart from a guest on each other node that suits it")
         kept = keepable(rules, self._site.nodes.names, guest.sid)
         nodes = [node for node in self._site.nodes if node.name in allowed & kept]
         if not nodes:
@@ -96,7 +114,8 @@ class SiteGuests(Guests):
             for sid, service in self._services.items()
             if sid in networks and service.state == "started"
         }
-        allowed = {sid: keepable(rules, self._site.nodes.names, sid) for sid in running}
+        state = ClusterState(self._site, needs=True).state
+        allowed = {sid: keepable(rules, self._site.nodes.names, sid) & suitable(state, sid) for sid in running}
         allowed |= dict.fromkeys(running.keys() & rules.untold().keys(), frozenset[str]())
         names = untried(guest.sid, running, networks, allowed)
         return Nodes(node for node in self._site.nodes if node.name in names) or Nodes([other])

@@ -84,6 +84,13 @@ class SiteNodes(Nodes):
         known = shell.mons(next(iter(self)), self._site.clock.deadline(ASK_MONS)).names
         return Nodes(node for node in self if node.name in known)
 
+    def with_bmc(self) -> Nodes:
+        """Return the nodes that have a BMC; skip the test if there aren't two."""
+        nodes = Nodes(node for node in self if node.bmc is not None)
+        if len(nodes) < 2:
+            pytest.skip(f"not applicable: the inventory has no bmc for {', '.join((self - nodes).names)}")
+        return nodes
+
     def only_on_feed(self, feed: str) -> Nodes:
         """Return the nodes that have no other power feed."""
         return Nodes(self._site.nodes[name] for name in self._site.layout.only_feed(feed))
@@ -94,10 +101,10 @@ class SiteNodes(Nodes):
         return self._site.nodes[name]
 
     def least_busy(self, *, but: Node) -> Node:
-        """Return the node with the fewest HA guests, except for ``but`` and the CRM master."""
+        """Return the node with the fewest HA guests, except for ``but`` and the CRM master; with a BMC if any."""
         manager = self._manager
         homes = [service.node for service in manager.services.values()]
-        return min(self._others(but, manager), key=lambda node: homes.count(node.name))
+        return min(self._others(but, manager), key=lambda node: (node.bmc is None, homes.count(node.name)))
 
     def busy(self, *, but: Node) -> Node:
         """Return a node with HA guests if there is one, except for ``but`` and the CRM master."""

@@ -1,8 +1,8 @@
-"""Whether a test applies to a site, by its marker ``needs`` and the inventory alone."""
+"""The marker ``needs``: whether a test applies to a site by the inventory alone, and what its target must have."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Set
 from typing import Any
 
 import pytest
@@ -11,7 +11,10 @@ from pytest_pveha.faults.means import impossible
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.power import controls
 from pytest_pveha.inventory.rooms import by_room, has_tiebreaker_node, room_count, third_room
+from pytest_pveha.scenario.destructive_marker import Declared
+from pytest_pveha.scenario.target_needs import NEEDS, Need
 from pytest_pveha.selection.targets import (
+    KINDS,
     ROLE,
     corosync_links,
     feeds,
@@ -25,7 +28,7 @@ WORDS = (
     "any_bmc", "backup", "bmcs", "ceph", "even", "feeds", "guests", "links", "live_restore", "losses", "mains",
     "manual_failover", "nodes", "pbs", "proxmox", "quorum_device", "replication", "restore", "rooms", "san",
     "second_link", "services", "storage_failover", "storage_network", "storages", "switch_hand", "switches",
-    "tiebreaker", "tiebreaker_node", "whole_tiers",
+    "target", "tiebreaker", "tiebreaker_node", "whole_tiers",
 )  # fmt: skip
 """The arguments of the marker ``needs``."""
 
@@ -53,22 +56,56 @@ def _out_of_scope(item: pytest.Item, inventory: InventoryFile) -> str | None:
     return None
 
 
-def without_means(kinds: Iterable[str], params: Mapping[str, Any], inventory: InventoryFile) -> str | None:
-    """Return why the nodes that a test may hit lack the power control for one of its faults; None if they have it.
+def of_target(test: pytest.Item, ours: Set[str]) -> tuple[Need, ...]:
+    """Return what the test needs of its target, by its marker and its fixtures.
 
     Args:
-        params: the values that the test is parametrised with.
+        ours: those of our fixtures that it uses.
+
+    Raises:
+        pytest.UsageError: a need is unknown, or the test has no such target.
     """
-    nodes = inventory.model.nodes
-    victims = set(nodes)
-    if str(params.get("victim")) in nodes:
-        victims = {params["victim"]}
-    elif "feed" in params:
-        victims = {name for name, node in nodes.items() if node.feed == (params["feed"],)}
-    elif "room" in params:
-        third = third_room({room: names for room, names in by_room(inventory).items() if room is not None})
-        victims = {name for name, node in nodes.items() if node.room != third}
+    names: set[str] = set()
+    for marker in test.iter_markers("needs"):
+        given = marker.kwargs.get("target", ())
+        names.update(map(str, given if isinstance(given, tuple | list) else [given]))
+    if unknown := sorted(names - NEEDS.keys()):
+        raise pytest.UsageError(
+            f"{test.nodeid}: the mark needs has no target={unknown[0]!r}; it knows {', '.join(NEEDS)}"
+        )
+    kinds = {"cluster", *(kind for fixture, kind in KINDS.items() if fixture in ours)}
+    for need in (NEEDS[name] for name in sorted(names) if NEEDS[name].of not in kinds):
+        fixtures = ", ".join(fixture for fixture, kind in KINDS.items() if kind == need.of)
+        raise pytest.UsageError(
+            f"{test.nodeid}: needs(target={need.name!r}) is about a {need.of}; use one of the fixtures {fixtures}"
+        )
+    return tuple(
+        need for need in NEEDS.values() if need.of in kinds and (need.name in names or ours & {*need.fixtures})
+    )
+
+
+def without_means(
+    item: pytest.Item, kinds: Iterable[str], victims: Collection[str], inventory: InventoryFile
+) -> str | None:
+    """Return why one of these nodes lacks the power control for one of the test's faults; None if none does."""
+    nodes = controls(inventory.model)
+    lacking = [name for name, node in nodes.items() if name in victims and not (node.pdu or node.operator)]
+    if lacking and _needs(item).get("mains"):
+        return f"the inventory has neither pdu nor operator for {', '.join(lacking)}"
     return next((why for kind in kinds if (why := impossible(kind, inventory.model, victims))), None)
+
+
+def within_reach(params: Mapping[str, Any], inventory: InventoryFile) -> set[str]:
+    """Return the nodes that a test with these parameters hits, or all among which it may choose."""
+    nodes = inventory.model.nodes
+    if named := {str(params.get(fixture)) for fixture in ("victim", "node")} & nodes.keys():
+        return named
+    if "feed" in params:
+        return {name for name, node in nodes.items() if node.feed == (params["feed"],)}
+    if "room" in params:
+        third = third_room({room: names for room, names in by_room(inventory).items() if room is not None})
+        return {name for name, node in nodes.items() if node.room != third}
+    return set(nodes)
 
 
 def _refuse_unknown(item: pytest.Item) -> None:
@@ -96,7 +133,16 @@ def unprovable(item: pytest.Item, inventory: InventoryFile) -> str | None:
     """
     if _needs(item).get("losses") == 1 and (short := _short(inventory, 1)):
         return f"{short}; add a quorum device (`pvecm qdevice setup`) or a node, also to the inventory"
+    if inventory.model.cluster.proxmox and not inventory.model.ha_guests and _is_about_ha(item):
+        return "HA is idle without a guest; add an HA guest (`ha-manager add`), also to the inventory"
     return None
+
+
+def _is_about_ha(item: pytest.Item) -> bool:
+    """Return whether the test breaks a guest, a node, the membership or HA's daemons."""
+    breaks = {kind for marker in item.iter_markers("destructive") for kind in Declared.of(marker.kwargs).breaks}
+    of_ha = not breaks.isdisjoint({"partition", "service-restarted"})
+    return of_ha or "losses" in _needs(item) or "guest" in getattr(item, "fixturenames", ())
 
 
 def _needs(item: pytest.Item) -> dict[str, Any]:
@@ -203,8 +249,8 @@ def _missing(item: pytest.Item, needs: dict[str, Any], inventory: InventoryFile)
 def _no_switch(needs: dict[str, Any], inventory: InventoryFile) -> str | None:
     """Return which power control the test needs and the nodes lack; None if they lack none."""
     nodes = controls(inventory.model)
-    if needs.get("mains") and (lacking := [name for name, node in nodes.items() if not (node.pdu or node.operator)]):
-        return f"the inventory has neither pdu nor operator for {', '.join(lacking)}"
+    if needs.get("mains") and not any(node.pdu or node.operator for node in nodes.values()):
+        return f"the inventory has neither pdu nor operator for {', '.join(nodes)}"
     if needs.get("bmcs") and (lacking := [name for name, node in nodes.items() if not node.bmc]):
         return f"the inventory has no bmc for {', '.join(lacking)}"
     if needs.get("any_bmc") and not any(node.bmc for node in nodes.values()):

@@ -1,4 +1,4 @@
-"""Tests of single guests take one guest of each tier; restores as many as fit into their budget, if there is one.
+"""Tests of single guests take one VM and one container of each tier; restores as many as fit into their budget.
 
 The guests take turns, the one with the oldest proof first.
 """
@@ -6,7 +6,7 @@ The guests take turns, the one with the oldest proof first.
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.faults.backup_restore import GuestRestored
@@ -17,8 +17,23 @@ from pytest_pveha.inventory.workload import Guest
 from pytest_pveha.selection.waivers import waives
 from pytest_pveha.terms.guest_id import GuestId
 
+Suits = Callable[[str], bool]
+"""Says whether the guest with that id suits the test. It may ask the site, so it is called only for those in turn."""
 
-def guests_in_turn(guests: Sequence[Guest], test: str, history: History, typed: str = "") -> list[str]:
+
+def of_each_tier(guests: Sequence[Guest], suits: Suits) -> set[str]:
+    """Return the first VM and the first container of each tier that suit; its first guest if none does."""
+    chosen: dict[tuple[str, bool], str] = {}
+    for guest in guests:
+        if (kind := (guest.tier, GuestId.of(guest.id).is_vm)) not in chosen and suits(guest.id):
+            chosen[kind] = guest.id
+    tiers = {tier for tier, _ in chosen}
+    return {*chosen.values(), *{one.tier: one.id for one in reversed(guests) if one.tier not in tiers}.values()}
+
+
+def guests_in_turn(
+    guests: Sequence[Guest], test: str, history: History, typed: str = "", suits: Suits = lambda sid: True
+) -> list[str]:
     """Return the ids of the guests that the test takes in this run, in the inventory's order.
 
     A guest that failed keeps its turn. One that the test didn't apply to has had it.
@@ -31,13 +46,13 @@ def guests_in_turn(guests: Sequence[Guest], test: str, history: History, typed: 
     for run in history.entries:
         turns |= dict.fromkeys(run.tried, run.past.at if run.is_accepted else "")
         turns |= dict.fromkeys(run.accepted, run.past.at)
-    due: dict[str, str] = {}
-    for guest in sorted(guests, key=lambda guest: turns.get(f"{test}[{guest.id}]", "")):
-        due.setdefault(guest.tier, guest.id)
-    return _with_typed(guests, set(due.values()), typed)
+    due = sorted(guests, key=lambda guest: turns.get(f"{test}[{guest.id}]", ""))
+    return _with_typed(guests, of_each_tier(due, suits), typed)
 
 
-def restores_in_turn(model: Inventory, test: str, history: History, typed: str = "") -> list[str] | None:
+def restores_in_turn(
+    model: Inventory, test: str, history: History, typed: str = "", suits: Suits = lambda sid: True
+) -> list[str] | None:
     """Return the guests that the restore test takes, like ``guests_in_turn``; None if the site has no budget for that.
 
     The first in turn is taken even if it doesn't fit. A guest that was never timed counts like the slowest one.
@@ -55,9 +70,11 @@ def restores_in_turn(model: Inventory, test: str, history: History, typed: str =
     chosen: set[str] = set()
     left = backup.restore.budget
     for sid in sorted((sid for sid in due if sid not in waived), key=lambda sid: proven.get(sid, -1)):
-        if (seconds := known.get(sid, slowest)) <= left or not chosen:
+        if ((seconds := known.get(sid, slowest)) <= left or not chosen) and suits(sid):
             chosen.add(sid)
             left -= seconds
+    if not chosen and waived != {*due}:  # none suits, and the tests of one guest for each tier say why
+        return None
     return _with_typed(model.ha_guests, chosen | waived, typed) or None
 
 

@@ -55,6 +55,12 @@ def every_test(session: pytest.Session, more: Iterable[Path] = ()) -> Iterator[p
             setattr(config.option, name, value)
 
 
+def parametrised_again(test: pytest.Function) -> list[pytest.Item]:
+    """Return the tests that the function of this test gives now."""
+    made = test.ihook.pytest_pycollect_makeitem(collector=test.parent, name=test.originalname, obj=test.function)
+    return list(made)
+
+
 def _path_of(config: pytest.Config, argument: str) -> str:
     """Return the path in an argument of pytest. With ``--pyargs`` the argument may name a module."""
     name = argument.partition("::")[0]

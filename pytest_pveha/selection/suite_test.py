@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Set
 from dataclasses import replace
 from functools import cached_property
 from typing import Any
@@ -15,8 +15,10 @@ from pytest_pveha.errors import UsageError
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.events import EVENTS, Event
-from pytest_pveha.scenario.roles import LED
-from pytest_pveha.selection.needs import not_applicable, ruled_out, unprovable, without_means
+from pytest_pveha.scenario.roles import LED, is_single
+from pytest_pveha.scenario.target_needs import Need
+from pytest_pveha.selection.needs import not_applicable, of_target, ruled_out, unprovable, within_reach, without_means
+from pytest_pveha.selection.targets import ROLE
 from pytest_pveha.selection.waivers import waives
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Finding
@@ -27,8 +29,7 @@ FIXTURES = frozenset({"pytest_pveha.hooks.fixtures", "pytest_pveha.hooks.release
 INVENTORY = pytest.StashKey[InventoryFile]()
 """On pytest's config: the inventory of this session."""
 
-LOST = frozenset({"lost", "residents"})
-"""The fixtures for the HA guests of the victim. Before a test that uses one, another node may be made CRM master."""
+NODE_OPTION = "--pveha-node"
 
 _STEP = re.compile(r"step-\d+(?=\]$)")
 
@@ -65,7 +66,7 @@ class SuiteTest:
     def declared(self) -> Declared | None:
         """What the test breaks on this site; None if it only looks.
 
-        If the victim must run HA guests, the run may first make another node CRM master.
+        For the best node to get the test's role, the run may first make another one CRM master.
 
         Raises:
             pytest.UsageError: the mark ``destructive`` has an unknown word or value.
@@ -76,7 +77,7 @@ class SuiteTest:
         if "whole_tier" in self.params:  # the mark has the time for one guest
             guests = sum(guest.tier == self.params["whole_tier"] for guest in self._inventory.model.ha_guests)
             return replace(declared, expected=declared.expected * guests)
-        if LOST & self.fixtures and self.params.get("victim") in LED:
+        if self.role in LED:
             return declared.with_another_master()
         return declared
 
@@ -93,10 +94,38 @@ class SuiteTest:
             raise pytest.UsageError(f"{self.id}: {error}") from None
 
     @property
+    def role(self) -> str:
+        """The role of the nodes that it hits, such as ``other-1``; empty if it has none."""
+        given = next((str(self.params[name]) for name in ("victim", "minority", "room") if name in self.params), "")
+        return given if ROLE.fullmatch(given) else ""
+
+    @property
     def of_all_roles(self) -> str:
         """What the test's instances for all roles have in common: the id of the test or its event without the role."""
-        role = next((str(self.params[name]) for name in ("victim", "minority", "room") if name in self.params), "")
-        return (self.event or self.id).replace(role, "", 1) if role else self.id
+        return (self.event or self.id).replace(self.role, "", 1) if self.role else self.id
+
+    @cached_property
+    def needs(self) -> tuple[Need, ...]:
+        """What its target must have.
+
+        Raises:
+            pytest.UsageError: the mark ``needs`` names something unknown, or of a target that the test doesn't have.
+        """
+        return needs_of(self.item)
+
+    def barred_from(self, node: str) -> Finding | None:
+        """Return why the node can't play the test's role, whatever the site's state; None if it can."""
+        if (only := self.item.config.getoption(NODE_OPTION)) and node != only:
+            return left_out.OTHER_NODE(node=only)
+        why = self._without_means({node})
+        return None if why is None else left_out.NOT_APPLICABLE(why=why)
+
+    def _without_means(self, victims: Set[str]) -> str | None:
+        return without_means(self.item, self._marked.breaks if self._marked else (), victims, self._inventory)
+
+    def marked(self, word: str) -> bool:
+        """Return whether its mark ``needs`` has that argument."""
+        return any(mark.kwargs.get(word) for mark in self.item.iter_markers("needs"))
 
     @cached_property
     def losses(self) -> int:
@@ -106,7 +135,7 @@ class SuiteTest:
     @property
     def by_operator(self) -> bool:
         """Whether an operator moves the guests instead of HA, by the mark ``needs``."""
-        return any(mark.kwargs.get("manual_failover") for mark in self.item.iter_markers("needs"))
+        return self.marked("manual_failover")
 
     @cached_property
     def repeats(self) -> frozenset[str]:
@@ -136,9 +165,15 @@ class SuiteTest:
     @cached_property
     def not_applicable(self) -> str | None:
         """Why the test does not apply to this site; None if it does."""
-        if (why := not_applicable(self.item, self._inventory)) is not None or self._marked is None:
+        _ = self.needs  # a wrong mark is an error on every site
+        if (why := not_applicable(self.item, self._inventory)) is not None:
             return why
-        return without_means(self._marked.breaks, self.params, self._inventory)
+        nodes = within_reach(self.params, self._inventory)
+        # a test that loses two nodes takes the second one beside its victim and the CRM master
+        enough = 3 if self.losses > 1 else 1
+        if is_single(self.role) and sum(self._without_means({node}) is None for node in nodes) >= enough:
+            return None
+        return self._without_means(nodes)
 
     @cached_property
     def unprovable(self) -> str | None:
@@ -170,9 +205,7 @@ def suite_test(item: pytest.Item) -> SuiteTest | None:
     A fixture of another project may have the same name, such as ``site`` or ``cluster``.
     """
     if _KEPT not in item.stash:
-        info = getattr(item, "_fixtureinfo", None)
-        definitions = info.name2fixturedefs.values() if info is not None else ()
-        ours = any(same_name and same_name[-1].func.__module__ in FIXTURES for same_name in definitions)
+        ours = bool(_our_fixtures(item))
         inventory = item.config.stash.get(INVENTORY, None)
         if ours and inventory is None:
             raise pytest.UsageError(
@@ -183,14 +216,25 @@ def suite_test(item: pytest.Item) -> SuiteTest | None:
     return item.stash[_KEPT]
 
 
+def _our_fixtures(test: pytest.Item) -> set[str]:
+    info = getattr(test, "_fixtureinfo", None)
+    definitions = info.name2fixturedefs if info is not None else {}
+    return {name for name, same_name in definitions.items() if same_name and same_name[-1].func.__module__ in FIXTURES}
+
+
+def _own_parameters(test: pytest.Item) -> set[str]:
+    found: set[str] = set()
+    for mark in test.iter_markers("parametrize"):
+        argument = mark.args[0] if mark.args else mark.kwargs.get("argnames", ())
+        found.update(name.strip() for name in (argument.split(",") if isinstance(argument, str) else argument))
+    return found
+
+
+def needs_of(test: pytest.Item) -> tuple[Need, ...]:
+    """Return what a test, or a function that isn't parametrised yet, needs of its target."""
+    return of_target(test, _our_fixtures(test))
+
+
 def uses_our(metafunc: pytest.Metafunc, name: str) -> bool:
     """Return whether a test uses our fixture of that name, and neither another project's nor a parameter of its own."""
-    if name not in metafunc.fixturenames:
-        return False
-    for mark in metafunc.definition.iter_markers("parametrize"):
-        argument = mark.args[0] if mark.args else mark.kwargs.get("argnames", ())
-        names = argument.split(",") if isinstance(argument, str) else argument
-        if name in (parameter.strip() for parameter in names):
-            return False
-    definitions = metafunc.definition._fixtureinfo.name2fixturedefs.get(name) or ()
-    return bool(definitions) and definitions[-1].func.__module__ in FIXTURES
+    return name in _our_fixtures(metafunc.definition) - _own_parameters(metafunc.definition)

@@ -6,9 +6,11 @@ The ids of tests contain these names. Nothing here asks the site.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
-from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.inventory import InventoryFile, grants
+from pytest_pveha.scenario.target_needs import Kind
+from pytest_pveha.selection.rotation import of_each_tier
 
 ROLES = ("other", "crm-master")
 """The roles of a test without the marker ``roles``.
@@ -21,6 +23,13 @@ ROLE = re.compile(r"each|fullest|other(?:-\d+|-room)?|others(?:-\d+)?|crm-master
 
 PARAMETRISED = ("victim", "minority", "room", "node", "guest", "link", "feed", "switch", "served", "whole_tier")
 """The fixtures that name a target, in the order in which an id lists them."""
+
+KINDS: Mapping[str, Kind] = {
+    **dict.fromkeys(("victim", "minority", "room", "node", "feed"), "node"),
+    **dict.fromkeys(("guest", "whole_tier"), "guest"),
+    "served": "storage",
+}
+"""Those of them whose target a test may need something of, with its kind."""
 
 
 def targets(inventory: InventoryFile, scope: str, roles: Sequence[str]) -> dict[str, list[str]]:
@@ -48,19 +57,19 @@ def targets(inventory: InventoryFile, scope: str, roles: Sequence[str]) -> dict[
             "guest": guests,
             **in_every_scope,
         }
-    first_of_tier: dict[str, str] = {}
-    for guest in inventory.model.ha_guests:
-        first_of_tier.setdefault(guest.tier, guest.id)
+    nodes.sort(key=lambda name: not grants(inventory, target=name))
+    taken = of_each_tier(inventory.model.ha_guests, lambda sid: grants(inventory, target=sid))
+    guests = [sid for sid in guests if sid in taken]
     if scope == "one-per-room":
         first_of_room: dict[str, str] = {}
-        for name, node in inventory.model.nodes.items():
-            first_of_room.setdefault(node.room or name, name)
+        for name in nodes:
+            first_of_room.setdefault(inventory.model.nodes[name].room or name, name)
         others = [f"other-{number}" for number in range(1, len(first_of_room))]
         return {
             "victim": _victims(roles, others),
             "minority": minorities(len(nodes), others[:1], roles),
             "node": list(first_of_room.values()),
-            "guest": list(first_of_tier.values()),
+            "guest": guests,
             **in_every_scope,
         }
     sides = minorities(len(nodes), ["other-1"], roles)
@@ -68,7 +77,7 @@ def targets(inventory: InventoryFile, scope: str, roles: Sequence[str]) -> dict[
         "victim": _victims(roles, ["other-1"] if len(nodes) > 1 else []),
         "minority": [side for side in sides if side in ("other-1", "crm-master")] if scope == "covering" else sides,
         "node": nodes[:1],
-        "guest": list(first_of_tier.values()),
+        "guest": guests,
         **in_every_scope,
     }
 

@@ -208,6 +208,7 @@ ANSWERS: dict[str, Point] = {
     "called_shared": _point("whether a storage's configuration says that all nodes have the same there", "storage"),
     "path_timeout": _point("seconds after which requests to a silent iSCSI server fail; None: never", "storage"),
     "san_path_works": _point("whether multipath uses that path to a SAN", "node", "path"),
+    "san_path_listed": _point("whether the node has that path's disk, which goes after dev_loss_tmo", "node", "path"),
     "san_path_returns": _point("whether a path works again when its port responds again", "node", "path"),
     "san_card": _point("the NIC or VLAN of the path with that number", "node", "number"),
     "no_path_retry": _point("checks for which multipath queues without a path; None: for ever", "node"),

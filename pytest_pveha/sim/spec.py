@@ -157,6 +157,7 @@ class GuestSpec:
     answer_seconds: float = 0.0
     """Seconds that its application takes to answer."""
     memory_bytes: int = 2 * GIB
+    used_bytes: int | None = field(default=None, kw_only=True)
     cpus: int = 1
     probes: int = 1
     tls: tuple[int, ...] = ()
@@ -192,6 +193,12 @@ class GuestSpec:
     def sid(self) -> str:
         """Its service id in the HA manager, such as ``vm:101``."""
         return f"{self.kind}:{self.vmid}"
+
+    @property
+    def uses(self) -> int:
+        """The bytes that it takes on its node. A VM's cache fills its memory; a container's is only a limit."""
+        usual = self.memory_bytes * (90 if self.kind == "vm" else 25) // 100
+        return min(self.memory_bytes, self.used_bytes or usual)
 
 
 @dataclass(frozen=True, slots=True)
@@ -255,6 +262,12 @@ class StorageSpec:
     """san: whether they are Fibre Channel, not iSCSI."""
     no_path_retry: int | None = 24
     """san: the checks for which multipath queues without a path; None: for ever."""
+    standby: bool = False
+    """san: whether the paths with odd numbers lead to a standby controller."""
+    nvme: bool = False
+    """san: whether it is one NVMe namespace, without SCSI disks and multipathd."""
+    plugin: str = ""
+    """san: its type in storage.cfg, if that isn't LVM."""
 
     def __post_init__(self) -> None:
         _known(f"storage {self.name}: kind", self.kind, STORAGE_KINDS)
@@ -295,6 +308,8 @@ class BackupSpec:
     """The name of its storage in the cluster."""
     datastore: str = "main"
     namespace: str = ""
+    others: Mapping[str, Sequence[int]] = field(default_factory=dict, kw_only=True)
+    """Further storages, each a namespace of its name, with the guests whose backups are there."""
     files: bool = False
     """Whether the backups are vzdump files in a shared folder instead."""
     encrypted: bool = False
@@ -401,6 +416,10 @@ class SiteSpec:
     monitoring: bool = False
     """Whether a Prometheus with its Alertmanager watches the site."""
     services: tuple[ServiceSpec, ...] = ()
+    removed_nodes: tuple[str, ...] = ()
+    """Nodes that were removed from the cluster just before the site begins."""
+    vxlan_vnets: tuple[str, ...] = ()
+    """Bridges of SDN on VXLAN tunnels."""
 
     def __post_init__(self) -> None:
         names = [node.name for node in self.nodes]
@@ -521,7 +540,7 @@ class SiteSpec:
             plain["ceph"] = _build(CephSpec, ceph | {"pools": pools, "complaints": tuple(ceph.get("complaints", ()))})
         if plain.get("operator") is not None:
             plain["operator"] = _build(OperatorSpec, plain["operator"])
-        for key in ("defects", "token_lacks"):
+        for key in ("defects", "token_lacks", "removed_nodes", "vxlan_vnets"):
             plain[key] = tuple(plain.get(key, ()))
         plain["token_acl"] = tuple((path, tuple(held)) for path, held in plain.get("token_acl", ()))
         return _build(cls, plain)

@@ -217,7 +217,7 @@ def _probes(
             probes.append({"http": {"url": url, **pace, **({"contains": probe.text} if probe.text else {})}})
         else:
             probes.append({"tcp": {"host": "127.0.0.1", "port": port, **pace}})
-    return [*probes, *({"agent": True} for probe in named if probe.agent)]
+    return [*probes, *({probe.kind: True} for probe in named if probe.agent or probe.process)]
 
 
 def _pbs(described: Mapping[str, Any], runtime: Path) -> dict[str, Any]:

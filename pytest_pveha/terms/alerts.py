@@ -19,14 +19,46 @@ TOPICS: Final = {
 }
 """Keywords for each topic. They tell an alert about a node's link from one about its load, for example."""
 
+UPKEEP: Final = "upkeep"
+"""Marks an alert whose name is about space, load or chores, and not about a failure."""
+WHOLE: Final = "whole cluster"
+"""Marks an alert whose name is about the cluster, so a node in it may only be the one that was asked."""
+ONE_STORAGE: Final = "one storage"
+"""Marks an alert that names its storage in a label, as prometheus-pve-exporter does."""
+
+_UPKEEP: Final = frozenset(
+    {
+        "space",
+        "full",
+        "nearfull",
+        "filling",
+        "inodes",
+        "quota",
+        "capacity",
+        "usage",
+        "used",
+        "utilization",
+        "cpu",
+        "load",
+    }
+    | {"memory", "swap", "temperature", "certificate", "backup", "backups", "updates", "subscription", "scrubbed"}
+)
+_FAILURES: Final = frozenset({"down", "unreachable", "unavailable", "lost", "offline", "degraded"})
+_WHOLE: Final = frozenset({"cluster", "nodes", "hosts", "members", "quorum", "quorate", "ceph"})
+_ONE: Final = frozenset({"node", "host", "member", "osd"})
+_STORAGE: Final = re.compile(r"\bstorage(?:/[\w.-]+/|=)\w")
 _WORD: Final = re.compile(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])")
 """Splits ``CephOSDDown`` and ``corosync_ring0`` too."""
 
 
-def topics_in(text: str) -> list[str]:
-    """Return the topics that the text mentions."""
-    words = {word.lower() for word in _WORD.findall(text)}
-    return [topic for topic, known in TOPICS.items() if words.intersection(known)]
+def topics_in(name: str, text: str) -> list[str]:
+    """Return the topics that an alert's text mentions, and its marks."""
+    named, words = ({word.lower() for word in _WORD.findall(part)} for part in (name, text))
+    found = {topic: bool(words.intersection(known)) for topic, known in TOPICS.items()}
+    found[UPKEEP] = bool(named & _UPKEEP) and not named & _FAILURES
+    found[WHOLE] = bool(named & _WHOLE) and not named & _ONE
+    found[ONE_STORAGE] = _STORAGE.search(text) is not None
+    return [topic for topic, there in found.items() if there]
 
 
 class Names:

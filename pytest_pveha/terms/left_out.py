@@ -20,6 +20,10 @@ NOT_COLLECTED: Final = _reason("not-collected", "it could not be collected", "Co
 FILE_SKIPPED: Final = _reason("file-skipped", "it was skipped as a whole", "Give the file what it lacks, and run again")
 OUTSIDE_SCOPE: Final = _reason("outside-scope", "scope {scope}", "Run with --pveha-scope all")
 OUTSIDE_PRESET: Final = _reason("outside-preset", "preset {preset}", "Run without --pveha-preset")
+OTHER_NODE: Final = _reason("other-node", "the run is for {node} alone", "Run without --pveha-node")
+NODE_NOT_GRANTED: Final = _reason(
+    "node-not-granted", "the consent doesn't grant {node}", "Have it granted, and add it to consent.targets"
+)
 COVERED: Final = _reason(
     "covered",
     "other tests of this run inject the same faults",
@@ -40,18 +44,27 @@ NOT_GRANTED: Final = _reason(
 UNPROVABLE: Final = _reason(
     "lacks-redundancy", "{why}", "Add that redundancy and describe it in the inventory, or waive the test"
 )
+MASTER_NOT_MOVED: Final = _reason(
+    "master-not-moved",
+    "no node that suits the test plays {role} while {subject} is CRM master, and the master was not moved: {why}",
+    "Have `process` granted. Or type `systemctl stop pve-ha-crm` on {subject}, and `systemctl start pve-ha-crm` once "
+    "`ha-manager status` names another master",
+)
 NOT_APPLICABLE: Final = _reason("not-applicable", "{why}", "", "not applicable")
 RULED_OUT: Final = _reason(
-    "ruled-out", "{why}", "Add that redundancy if you need it, and describe it in the inventory", "not applicable"
+    "ruled-out", "{why}", "If you need this proven, change the site and describe it in the inventory", "not applicable"
 )
-"""The site isn't built to survive what the test would break. The run's verdict stays; the owner's question warns."""
+"""The site isn't built for the test's fault. The run's verdict stays; the owner's question warns."""
 WAIVED: Final = _reason(
     "waived", "{why} ({owner}, until {until})", "Remove the cause before the waiver expires, and run the test", "waived"
 )
 
 NOT_SELECTED: Final = frozenset(
     code.name
-    for code in (DESELECTED, NOT_DRAWN, NOT_COLLECTED, FILE_SKIPPED, OUTSIDE_SCOPE, OUTSIDE_PRESET, LATER, TOO_LONG)
+    for code in (
+        *(DESELECTED, NOT_DRAWN, NOT_COLLECTED, FILE_SKIPPED, OUTSIDE_SCOPE, OUTSIDE_PRESET, OTHER_NODE),
+        *(NODE_NOT_GRANTED, LATER, TOO_LONG),
+    )
 )
 """The codes of tests whose absence makes a run partial."""
 

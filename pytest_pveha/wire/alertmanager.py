@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import base64
 import json
+import re
 from collections.abc import Callable, Sequence
 from contextlib import closing
 from dataclasses import dataclass
@@ -28,6 +29,8 @@ LARGEST = 16 << 20
 
 _SAID = ("summary", "description", "message")
 """The annotations that say what an alert is about. Others, such as a runbook's address, may name anything."""
+_EXPORTED = re.compile(r"(?:cluster|node|qemu|lxc|storage)/")
+"""The label ``id`` of prometheus-pve-exporter, which is that of /cluster/resources."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,12 +128,22 @@ def alerts_in(body: bytes) -> list[Alert]:
             Alert(
                 id=json.dumps(labels, sort_keys=True),
                 name=labels.get("alertname") or "an alert without a name",
-                text="\n".join([*labels.values(), *(notes.get(key, "") for key in _SAID)]),
+                text=_text(labels, [notes.get(key, "") for key in _SAID]),
                 started=epoch_seconds(row["startsAt"]),
                 muted="inhibited" if status.get("inhibitedBy") else "silenced" if status.get("silencedBy") else "",
             )
         )
     return alerts
+
+
+def _text(labels: dict[str, str], notes: list[str]) -> str:
+    """Return what the alert says about its subject.
+
+    An exporter of the whole cluster names the subject in ``id``. Its ``instance`` is the node that was asked.
+    """
+    if _EXPORTED.match(labels.get("id", "")) and (asked := labels.get("instance")):
+        labels, notes = labels | {"instance": ""}, [note.replace(asked, "") for note in notes]
+    return "\n".join([*(f"storage={value}" if key == "storage" else value for key, value in labels.items()), *notes])
 
 
 def epoch_seconds(moment: str) -> float:

@@ -7,13 +7,14 @@ configuration, an agent, a jump host, a password) works here, and ssh itself ask
 from __future__ import annotations
 
 import os
+import pwd
 import select
 import shutil
 import subprocess
 import tempfile
 import threading
 from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager, nullcontext, suppress
+from contextlib import AbstractContextManager, closing, nullcontext, suppress
 from typing import TYPE_CHECKING, Protocol, cast
 
 from pytest_pveha.clock import READ, Clock, Deadline, seconds_left
@@ -35,7 +36,9 @@ SESSIONS = 8
 
 _REFUSALS = ("Host key verification failed", "Permission denied")
 """What ssh says if it reached the host, and the login failed."""
-_QUIET = ("-T", "-x", "-a", "-e", "none", "-o", "ClearAllForwardings=yes", "-o", "RemoteCommand=none")
+_OWN = ("ClearAllForwardings=yes", "RemoteCommand=none", "PermitLocalCommand=no", "LogLevel=ERROR")
+"""Settings of ssh that are ours: a user's own would replace our command, add to its output or hide why it failed."""
+_QUIET = ("-T", "-x", "-a", "-e", "none", *(word for option in _OWN for word in ("-o", option)))
 
 
 class Way(Protocol):
@@ -62,14 +65,19 @@ class OwnSsh:
     """A machine that the user's ssh reaches. Shells share logins, so that ssh doesn't ask for each of them.
 
     Args:
+        user: empty for the one that ssh chooses.
         options: further words for ssh, such as a port or a key.
         asks: whether ssh may ask on the terminal.
     """
 
     def __init__(self, user: str, host: str, options: Sequence[str], clock: Clock, *, asks: bool) -> None:
-        self._who = f"{user}@{host}"
-        self._ssh = ["ssh", *options, *_QUIET, "-o", "ConnectTimeout=10"]
-        self._root = [] if user == "root" else ["sudo", "-n"]
+        self._target = f"{user}@{host}" if user else host
+        settings = _settings(self._target, options)
+        self.user = user or settings.get("user", "")
+        self.who = f"{self.user}@{host}"
+        patience = ("-o", "ConnectTimeout=10") if settings.get("connecttimeout", "none") == "none" else ()
+        self._ssh = ["ssh", *options, *_QUIET, *patience]
+        self._root = [] if self.user == "root" else ["sudo", "-n"]
         self._clock, self._asks = clock, asks
         self._lock = threading.Lock()
         self._logins: list[_Session] = []
@@ -90,11 +98,11 @@ class OwnSsh:
                     "-o",
                     f"BatchMode={_yes(not self._asks)}",
                 ]
-                words = [*shared, *master, "--", self._who, quote(*self._root, "sh")]
-                self._logins.append(_opened(self._who, words, self._clock, TYPING if self._asks else OPENING, _true))
+                words = [*shared, *master, "--", self._target, quote(*self._root, "sh")]
+                self._logins.append(_opened(self.who, words, self._clock, TYPING if self._asks else OPENING, _true))
             self._sessions += 1
         sharing = ["-o", "ControlMaster=no", "-o", "BatchMode=yes"]
-        return [*shared, *sharing, "--", self._who, quote(*self._root, *program)]
+        return [*shared, *sharing, "--", self._target, quote(*self._root, *program)]
 
     def close(self) -> None:
         logins, self._logins, self._sessions = self._logins, [], 0
@@ -103,6 +111,45 @@ class OwnSsh:
         if self._folder:
             shutil.rmtree(self._folder, ignore_errors=True)
             self._folder = ""
+
+
+def own_ssh(user: str, host: str, options: Sequence[str], clock: Clock, *, asks: bool) -> OwnSsh:
+    """Return the login of ``ssh [USER@]HOST``.
+
+    If neither names a user, ssh takes this machine's, which few nodes know. Then root is next.
+    """
+    way = OwnSsh(user, host, options, clock, asks=asks)
+    if user or way.user == "root" or way.user != _own_name():
+        return way
+    with closing(OwnSsh(user, host, options, clock, asks=False)) as trial:
+        try:
+            trial.words(())
+        except AuthRefused:
+            return OwnSsh("root", host, options, clock, asks=asks)
+    return way
+
+
+def _own_name() -> str:
+    with suppress(KeyError):
+        return pwd.getpwuid(os.getuid()).pw_name
+    return ""
+
+
+def _settings(target: str, options: Sequence[str]) -> dict[str, str]:
+    """Return what ssh's configuration says about that target (ssh(1), -G). No login is tried."""
+    try:
+        printed = subprocess.run(
+            ["ssh", *options, "-G", "--", target], stdin=subprocess.DEVNULL, capture_output=True, timeout=OPENING
+        )
+    except OSError as error:
+        raise UsageError(f"ssh cannot be started ({error.strerror}); install it") from None
+    except subprocess.TimeoutExpired:
+        raise Unreachable(f"`ssh -G {target}` didn't end in {OPENING:g} s") from None
+    if printed.returncode:
+        raise UsageError(
+            f"ssh can't use its configuration: {' '.join(printed.stderr.decode(errors='replace').split())}"
+        )
+    return dict(line.partition(" ")[::2] for line in printed.stdout.decode(errors="replace").split("\n"))
 
 
 class Onward:

@@ -12,6 +12,7 @@ from http import HTTPStatus
 from typing import Any
 from urllib.parse import unquote
 
+from pytest_pveha import programs
 from pytest_pveha.clock import READ, Deadline, seconds_left
 from pytest_pveha.errors import ProtocolError, SiteError, Unreachable
 from pytest_pveha.wire import ceph_json, redaction
@@ -19,35 +20,10 @@ from pytest_pveha.wire.piped_shell import PipedShell
 from pytest_pveha.wire.pve_api import Endpoint, PveApi, Reply
 from pytest_pveha.wire.ssh import CommandResult, killed_after, quote
 
-_PRELOADED = r"""
-use PVE::API2;
-use Text::ParseWords;
-my ($pvesh) = grep { -x $_ } map { "$_/pvesh" } split(/:/, $ENV{PATH}) or exit 1;
-$| = 1;
-while (<STDIN>) {
-    my ($begin, $seconds, $words, $end) = m{^echo (\w+);.*? KILL (\d+) pvesh get (.*) </dev/null; echo (\w+) } or exit;
-    print "$begin\n";
-    print STDERR "$begin\n";
-    my $child = fork // exit;
-    unless ($child) {
-        setpgrp;
-        open STDIN, "<", "/dev/null";
-        @ARGV = ("get", shellwords($words));
-        $0 = $pvesh;
-        do $pvesh;
-        die $@ if $@;
-        exit;
-    }
-    local $SIG{ALRM} = sub { kill "KILL", -$child };
-    alarm $seconds;
-    waitpid $child, 0;
-    alarm 0;
-    print "$end ", $? & 127 ? 128 + ($? & 127) : $? >> 8, "\n";
-    print STDERR "$end\n";
-}
-"""
+_PRELOADED = programs.text("preloaded_pvesh.pl")
 """Stands in for a shell that gets only ``pvesh get`` from ``KeptShell``. pvesh spends about a second on loading the
-API's modules, so this loads them once, and runs the node's own pvesh in a fork for each request."""
+API's modules, so this loads them once, and runs the node's own pvesh in a fork for each request. It is sent as one
+line, so it can have no comments."""
 
 _NO_PATH = re.compile(r"^[Nn]o 'get' handler", re.MULTILINE)
 _NODE = re.compile(r"/nodes/([^/]+)/")

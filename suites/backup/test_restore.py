@@ -44,7 +44,7 @@ def test_restored_beside_itself(protected, faults, run, objectives):
 
 
 @pytest.mark.destructive(blast=BLAST, expected="3 min", breaks=("guest-restored",))
-@pytest.mark.needs(live_restore=True)
+@pytest.mark.needs(live_restore=True, target="vm")
 def test_live_restored_beside_itself(protected, guests, faults, run, objectives):
     """A live restore yields the same VM, running before its disk is complete, and then completes the disk."""
     vm = guests.restorable_live(protected)

@@ -7,14 +7,15 @@ from pytest_pveha.observe import ha
 
 
 @pytest.mark.readiness
-@pytest.mark.needs(nodes=2, bmcs=True, proxmox=False)
+@pytest.mark.needs(nodes=2, any_bmc=True, proxmox=False)
 def test_every_node_reaches_every_bmc(nodes, run, objectives):
     """Every node reaches every other node's own BMC in time, and may switch its power."""
+    fenced = nodes.with_bmc()
     run.try_fence_paths(within=objectives.fence_path)
 
-    run.claim(broken_paths(nodes), none=True)
-    run.claim(fence_path_time(nodes), at_most=objectives.fence_path)
-    run.claim(wrong_machines(nodes), none=True)
+    run.claim(broken_paths(fenced), none=True)
+    run.claim(fence_path_time(fenced), at_most=objectives.fence_path)
+    run.claim(wrong_machines(fenced), none=True)
 
 
 @pytest.mark.destructive(blast="one node and its guests", expected="6 min", breaks=("power-cut-by-peer",))

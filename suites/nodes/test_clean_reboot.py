@@ -39,7 +39,7 @@ def test_clean_power_off(victim, residents, policy, nodes, guests, faults, run, 
 
 
 @pytest.mark.roles("other")
-@pytest.mark.needs(losses=1)
+@pytest.mark.needs(losses=1, target="guests-to-migrate")
 def test_guests_move_before_a_reboot(victim, residents, policy, clean_reboot, guests, run, objectives):
     """Before a node reboots cleanly, HA migrates its guests if the shutdown policy or the inventory requires it."""
     run.claim(policy.left_behind, none=True)

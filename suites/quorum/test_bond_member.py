@@ -8,6 +8,7 @@ from pytest_pveha.observe import ha, quorum
 
 @pytest.mark.destructive(blast="nothing: the bond's others carry on", expected="1 min 30 s", breaks="bond-member-loss")
 @pytest.mark.roles("other", "crm-master")
+@pytest.mark.needs(target="bond")
 def test_bond_member_loss(victim, nodes, guests, faults, run):
     """When a network bond of a node loses any one member, no corosync link, membership or guest is lost."""
     members = nodes.bond_members(victim)

@@ -7,10 +7,9 @@ from pytest_pveha.observe import ha, quorum
 
 
 @pytest.mark.destructive(blast="nothing", expected="1 min 20 s", breaks=("link-loss",))
-@pytest.mark.needs(second_link=True, proxmox=False)
+@pytest.mark.needs(second_link=True, proxmox=False, target="links-apart")
 def test_loss_of_a_link_everywhere(link, nodes, guests, faults, run):
     """When a corosync link fails on all nodes, no node loses its membership or quorum, and no guest is interrupted."""
-    nodes.need_links_apart()
     run.watch(guests, nodes)
     run.witness(nodes)
     with faults.link_loss(nodes, link):
@@ -26,10 +25,9 @@ def test_loss_of_a_link_everywhere(link, nodes, guests, faults, run):
 
 
 @pytest.mark.destructive(blast="nothing", expected="50 s", breaks=("link-loss",))
-@pytest.mark.needs(second_link=True, proxmox=False)
+@pytest.mark.needs(second_link=True, proxmox=False, target="links-apart")
 def test_loss_of_a_link_of_one_node(link, node, nodes, guests, faults, run):
     """When one node loses a corosync link, no node loses its membership or quorum, and no guest is interrupted."""
-    nodes.need_links_apart()
     run.watch(guests, nodes)
     run.witness(nodes)
     with faults.link_loss(nodes.only(node), link):

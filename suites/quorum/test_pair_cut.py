@@ -15,7 +15,7 @@ from pytest_pveha.observe import ha, quorum, upkeep
 
 
 @pytest.mark.destructive(blast="quorum, for some seconds", expected="1 min 40 s", breaks=("partition",))
-@pytest.mark.needs(nodes=3)
+@pytest.mark.needs(nodes=3, target="harmless-loss-of-quorum")
 def test_short_cut_between_two_nodes(nodes, guests, ring, faults, run):
     """If two nodes can't reach each other for some seconds, one may lose quorum, but no guest is interrupted."""
     (one, other), duration = nodes.neighbours(), ring.harmless_loss_of_quorum()
@@ -35,7 +35,7 @@ def test_short_cut_between_two_nodes(nodes, guests, ring, faults, run):
 
 
 @pytest.mark.destructive(blast="nothing", expected="1 min 40 s", breaks=("partition",))
-@pytest.mark.needs(nodes=4)
+@pytest.mark.needs(nodes=4, target="harmless-loss-of-quorum")
 def test_cut_that_the_token_does_not_need(nodes, guests, ring, faults, run):
     """If two nodes can't reach each other that don't hand on corosync's token to each other, nothing happens."""
     (one, other), duration = nodes.no_neighbours(), ring.harmless_loss_of_quorum()

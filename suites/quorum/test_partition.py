@@ -22,7 +22,7 @@ from pytest_pveha.observe import ha, placement, quorum, upkeep
 
 
 @pytest.mark.destructive(blast="the nodes cut off and their guests", expected="6 min 30 s", breaks=("partition",))
-@pytest.mark.needs(nodes=3)
+@pytest.mark.needs(nodes=3, target="ha-guests")
 def test_minority_stops_before_majority_starts(minority, nodes, guests, ring, faults, run, objectives):
     """Nodes cut off as a minority stop writing and reset themselves before the majority starts their HA guests."""
     stranded = guests.on(minority)
@@ -82,7 +82,7 @@ def test_idle_minority_is_left_alone(idle, nodes, guests, ring, faults, run):
 
 
 @pytest.mark.destructive(blast="the nodes cut off, for some seconds", expected="1 min", breaks=("partition",))
-@pytest.mark.needs(nodes=3, proxmox=False)
+@pytest.mark.needs(nodes=3, proxmox=False, target="harmless-cut")
 def test_short_cut_resets_nobody(minority, nodes, guests, ring, faults, run):
     """A cut of the corosync network for some seconds resets and fences no node, and interrupts no guest."""
     duration = ring.harmless_cut()

@@ -22,7 +22,7 @@ from pytest_pveha.terms.ha_timers import WATCHDOG_CLIENT, WATCHDOG_RESETS
 
 
 @pytest.mark.destructive(blast="quorum, for some seconds", expected="1 min 30 s", breaks=("partition",))
-@pytest.mark.needs(nodes=3)
+@pytest.mark.needs(nodes=3, target="harmless-loss-of-quorum")
 def test_short_loss_of_quorum_resets_nobody(nodes, guests, ring, faults, run):
     """When all nodes lose quorum for some seconds, no node is reset or fenced, and no guest is interrupted."""
     majority, duration = nodes.majority(), ring.harmless_loss_of_quorum()

@@ -7,7 +7,7 @@ from pytest_pveha.judge import fences, membership_changes, nic_load, resent_mess
 
 
 @pytest.mark.destructive(blast="the network's bandwidth", expected="35 s", breaks=("saturation",))
-@pytest.mark.needs(nodes=2)
+@pytest.mark.needs(nodes=2, target="harmless-cut")
 def test_saturated_migration_network(nodes, guests, ring, faults, run):
     """When the migration network is full, corosync stays within its token timeout, and no node leaves."""
     duration = ring.harmless_cut()
@@ -26,7 +26,7 @@ def test_saturated_migration_network(nodes, guests, ring, faults, run):
 
 
 @pytest.mark.destructive(blast="the speed of all guests' disks", expected="35 s", breaks=("saturation",))
-@pytest.mark.needs(nodes=2, storage_network=True)
+@pytest.mark.needs(nodes=2, storage_network=True, target="harmless-cut")
 def test_saturated_storage_networks(nodes, guests, ring, faults, run):
     """When the storage networks are full, corosync stays within its token timeout, and no node leaves."""
     duration = ring.harmless_cut()

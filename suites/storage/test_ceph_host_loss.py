@@ -18,7 +18,7 @@ PEERING = 30
 
 
 @pytest.mark.roles("other", "crm-master")
-@pytest.mark.needs(ceph=True, losses=1)
+@pytest.mark.needs(ceph=True, losses=1, target="osds")
 def test_ceph_survives_the_loss_of_a_host(victim, power_loss, guests, run, objectives):
     """Without one host's OSDs and mon the guests elsewhere go on writing, and Ceph does what its maps predict."""
     osds = power_loss.osds

@@ -23,7 +23,7 @@ PEERING = 30
     blast="one node's OSDs; on the public network its guests' disks", expected="3 min", breaks=("ceph-network-cut",)
 )
 @pytest.mark.roles("other")
-@pytest.mark.needs(ceph=True)
+@pytest.mark.needs(ceph=True, target="osds")
 @pytest.mark.parametrize("network", ["cluster", "public"])
 def test_network_of_one_host(victim, network, ceph, guests, faults, run, objectives):
     """When a host is cut off from a Ceph network, guests elsewhere write again within the promised stall."""

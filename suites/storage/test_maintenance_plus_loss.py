@@ -14,7 +14,7 @@ PEERING = 30
     blast="two nodes and their guests", expected="90 min", breaks=("noout", "clean-power-off", "power-cut")
 )
 @pytest.mark.roles("other")
-@pytest.mark.needs(ceph=True, losses=2)
+@pytest.mark.needs(ceph=True, losses=2, target="osds")
 def test_loss_while_a_node_is_off_for_work(victim, ceph, nodes, guests, faults, run, objectives):
     """With one node off for work and noout set, Ceph still serves all data after the loss of another node."""
     resting = nodes.least_busy(but=victim)

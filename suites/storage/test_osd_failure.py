@@ -27,7 +27,7 @@ PEERING = 30
 
 @pytest.mark.destructive(blast="one OSD", expected="1 min 30 s", breaks=("osd-killed",))
 @pytest.mark.roles("other")
-@pytest.mark.needs(ceph=True)
+@pytest.mark.needs(ceph=True, target="osds")
 def test_killed_osd_comes_back(victim, ceph, guests, faults, run, objectives):
     """A killed OSD restarts by itself, and meanwhile writes stall no longer than promised."""
     osd = ceph.osds_of(victim)[0]
@@ -49,7 +49,7 @@ def test_killed_osd_comes_back(victim, ceph, guests, faults, run, objectives):
 
 @pytest.mark.destructive(blast="one OSD", expected="13 min", breaks=("osd-lost",), may=("ceph-load",))
 @pytest.mark.roles("other")
-@pytest.mark.needs(ceph=True)
+@pytest.mark.needs(ceph=True, target="osds")
 def test_lost_osd_is_rebuilt(victim, ceph, guests, faults, run, objectives):
     """Ceph marks out an OSD that stays away and restores its copies where there is a place, while clients write."""
     osd = ceph.osds_of(victim)[0]

@@ -21,7 +21,7 @@ from pytest_pveha.readiness.storage import redundant
 @pytest.mark.destructive(
     blast="the guests whose disks lie there: their writes hang", expected="2 min", breaks=("storage-cut",)
 )
-@pytest.mark.needs(storages=True)
+@pytest.mark.needs(storages=True, target="disks")
 def test_guests_outlast_a_silent_server(served, nodes, guests, faults, run, objectives):
     """Guests whose storage stops responding for 30 seconds wait and go on without errors, and HA moves none."""
     waiting = guests.with_disk_on(served)
@@ -79,7 +79,7 @@ def lose_each(links, node, served, nodes, guests, faults, run, objectives):
 @pytest.mark.destructive(
     blast="one node's guests on that storage: their writes pause", expected="2 min", breaks="storage-path-loss"
 )
-@pytest.mark.needs(storages=True, san=True)
+@pytest.mark.needs(storages=True, san=True, target=("disks-of-one-node", "paths-of-one-node"))
 def test_loss_of_one_path(served, nodes, guests, faults, run, objectives):
     """When a node loses any one path to its SAN, requests go on in time and without errors, and the path returns."""
     node = nodes.busiest_on(served)
@@ -89,7 +89,7 @@ def test_loss_of_one_path(served, nodes, guests, faults, run, objectives):
 @pytest.mark.destructive(
     blast="the guests whose disks lie there: their writes pause", expected="2 min", breaks="storage-path-loss"
 )
-@pytest.mark.needs(storages=True, san=True)
+@pytest.mark.needs(storages=True, san=True, target=("disks", "portals"))
 def test_loss_of_a_portal(served, nodes, guests, faults, run, objectives):
     """When all nodes lose any one portal of a SAN, requests go on in time and without errors, and all paths return."""
     lose_each(nodes.links_to(served), None, served, nodes, guests, faults, run, objectives)
@@ -100,7 +100,7 @@ def test_loss_of_a_portal(served, nodes, guests, faults, run, objectives):
     expected="5 min",
     breaks="storage-failover",
 )
-@pytest.mark.needs(storages=True, storage_failover=True)
+@pytest.mark.needs(storages=True, storage_failover=True, target="disks")
 def test_controller_failover(served, nodes, guests, faults, run, objectives):
     """When a storage's other controller or server takes over, requests go on in time and without errors."""
     waiting = guests.with_disk_on(served)
@@ -121,7 +121,7 @@ def test_controller_failover(served, nodes, guests, faults, run, objectives):
 @pytest.mark.destructive(
     blast="one node's guests on that storage: their writes hang", expected="2 min", breaks="storage-cut"
 )
-@pytest.mark.needs(storages=True)
+@pytest.mark.needs(storages=True, target="disks-of-one-node")
 def test_one_node_without_storage(served, nodes, guests, faults, run):
     """HA doesn't move the guests of a node that loses its storage. They hang for 30 seconds, and go on unharmed."""
     node = nodes.busiest_on(served)

@@ -21,7 +21,7 @@ from pytest_pveha.observe import ha, placement, quorum
     site_reset=True,
 )
 @pytest.mark.roles("room-with-master", "other-room")
-@pytest.mark.needs(rooms=2, tiebreaker=True)
+@pytest.mark.needs(rooms=2, tiebreaker=True, target="ha-guests")
 def test_site_loss(room, nodes, guests, faults, run, objectives):
     """When all nodes of a room lose power at once, the other room runs all their HA guests within their RTO."""
     left, lost = nodes - room, guests.on(room)

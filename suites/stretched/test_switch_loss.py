@@ -66,7 +66,7 @@ def test_switch_pulled(switch, nodes, guests, faults, run, objectives):
     breaks=("feed-cut", "room-power-cut"),
     site_reset=True,
 )
-@pytest.mark.needs(feeds=True)
+@pytest.mark.needs(feeds=True, target="ha-guests")
 def test_feed_loss(feed, nodes, guests, faults, run, objectives):
     """When a power feed fails, nodes on other feeds take over the HA guests of its nodes within their RTO."""
     dark = nodes.only_on_feed(feed)

@@ -22,7 +22,7 @@ from pytest_pveha.observe import ha, quorum
     site_reset=True,
 )
 @pytest.mark.roles("room-with-master", "other-room")
-@pytest.mark.needs(rooms=2, tiebreaker=True)
+@pytest.mark.needs(rooms=2, tiebreaker=True, target="ha-guests")
 def test_tiebreaker_sees_one_side(room, nodes, guests, ring, faults, run, objectives):
     """A room that reaches neither the other nor the tiebreaker stops and resets itself; the other one goes on."""
     seen, lost = nodes - room, guests.on(room)

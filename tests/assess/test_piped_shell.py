@@ -12,7 +12,7 @@ import pytest
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, Unreachable
-from pytest_pveha.wire.piped_shell import Here, Onward, PipedShell
+from pytest_pveha.wire.piped_shell import Here, Onward, PipedShell, own_ssh
 from pytest_pveha.wire.pvesh import Pvesh, PveshShell
 
 PVESH = r"""#!/usr/bin/env perl
@@ -105,3 +105,28 @@ def test_pvesh_sends_nothing_but_get() -> None:
     for send in (api.post, api.put, api.delete, api.query):
         with pytest.raises(SiteError, match="only reads"):
             send("/nodes/n1/status")
+
+
+@pytest.mark.parametrize(
+    ("given", "configured", "may", "user"),
+    [
+        ("", "admin", "admin", "admin"),
+        ("", "admin", "root", "admin"),
+        ("root", "admin", "root", "root"),
+        ("", "me", "me", "me"),
+        ("", "me", "root", "root"),
+    ],
+)
+def test_the_user_is_that_of_ssh(
+    tools: Path, monkeypatch: pytest.MonkeyPatch, given: str, configured: str, may: str, user: str
+) -> None:
+    """Root is next only if this machine's user is refused. The real ssh reads the file, and connects nowhere."""
+    (tools / "config").write_text(f"Host hv1\n User {configured}\n ConnectTimeout 45\n")
+    login = "exec sh" if may == configured else "echo 'Permission denied (publickey).' >&2; exit 255"
+    program(tools, "ssh", f'#!/bin/sh\ncase " $* " in *" -G "*) exec {shutil.which("ssh")} "$@";; esac\n{login}\n')
+    monkeypatch.setattr("pytest_pveha.wire.piped_shell._own_name", lambda: "me")
+    with closing(own_ssh(given, "hv1", ["-F", str(tools / "config")], LiveClock(), asks=False)) as way:
+        assert way.who == f"{user}@hv1"
+        if may == configured:
+            words = way.words(["id"])
+            assert (words[-2:], "ConnectTimeout=10" in words) == (["hv1", "sudo -n id"], False)

@@ -38,7 +38,6 @@ def test_a_server_that_is_well_is_told(shell: Shell) -> None:
 @pytest.mark.parametrize(
     ("defect", "finding"),
     [
-        ("backup-too-old", r"the newest backup of vm:101 is 60\.\d h old, and the limit is 26 h"),
         ("backup-verification-failed", "was verified: the newest backup of vm:101 failed its verification"),
         ("backup-owner-wrong", "vm:101 from the backup server: it belongs to root@pam"),
     ],
@@ -51,10 +50,17 @@ def test_what_is_wrong_with_backups_is_a_line_each(shell: Shell, defect: str, fi
     assert "will be rejected; no test will be refused" in done.lines[-1]
 
 
-def test_backups_that_were_never_verified_are_a_warning(shell: Shell) -> None:
-    done = check(shell, "backup-unverified")
+@pytest.mark.parametrize(
+    ("defect", "finding"),
+    [
+        ("backup-unverified", "the newest backup of vm:101 hasn't been verified"),
+        ("backup-too-old", r"the newest backup of vm:101 is 60\.\d h old, and the limit is 26 h"),
+    ],
+)
+def test_old_backups_and_those_that_were_never_verified_are_a_warning(shell: Shell, defect: str, finding: str) -> None:
+    done = check(shell, defect)
     assert done.code == 0, done.out
-    assert any("verified" in line for line in done.starting("WARNING"))
+    assert any(re.search(finding, line) for line in done.starting("WARNING")), done.out
 
 
 def test_a_token_that_may_not_look_is_told_what_it_lacks(shell: Shell) -> None:
@@ -69,5 +75,5 @@ def test_a_token_that_may_not_look_is_told_what_it_lacks(shell: Shell) -> None:
 def test_a_guest_without_a_backup_is_told(shell: Shell) -> None:
     """The server itself, where it is a guest of the cluster, is backed up nowhere."""
     done = check(shell, guest="'vm:106'")
-    assert done.code == 1
-    assert all("vm:106" in line for line in done.starting("NO"))
+    assert done.code == 0
+    assert any("vm:106 has no backup" in line for line in done.starting("WARNING"))

@@ -24,6 +24,7 @@ from pytest_pveha.scenario.site_ceph import SiteCeph
 from pytest_pveha.scenario.site_guests import SiteGuests
 from pytest_pveha.scenario.site_nodes import SiteNodes
 from pytest_pveha.scenario.site_ring import SiteRing
+from pytest_pveha.scenario.target_needs import NEEDS
 from pytest_pveha.selection import needs
 from pytest_pveha.terms.verdicts import UNCOUNTED, WORST_FIRST
 
@@ -143,7 +144,17 @@ def test_every_need_is_documented() -> None:
         *re.findall(r"\w+", code.partition("for block in")[2].partition(":")[0]),
     }
     documented = re.findall(r"`(\w+)=", section("fixtures.md", "### `needs`"))
-    assert sorted(documented) == sorted({*known, "proxmox"})
+    assert sorted(documented) == sorted({*known, "proxmox", "target"})
+
+
+def test_every_need_of_a_target_is_documented() -> None:
+    """Its row has its kind of target, and the fixtures that imply it."""
+    rows = [row.split(" | ") for row in section("fixtures.md", "### What a target must have").splitlines()]
+    documented = {name: row for row in rows if len(row) == 4 for name in re.findall(r"`([\w-]+)`", row[0])}
+    assert documented.keys() == NEEDS.keys()
+    for name, need in NEEDS.items():
+        assert documented[name][1] == need.of
+        assert all(f"`{fixture}`" in documented[name][3] for fixture in need.fixtures)
 
 
 def test_every_fault_is_documented_and_can_be_healed_from_a_journal() -> None:

@@ -88,7 +88,14 @@ SITES: dict[str, Played] = {
         }
     ),
     # containers start whatever memory is left: theirs is a limit only
-    "full nodes": played({"guests": two_on_each("ct")}, {"guest_memory": "9 GiB", "node_memory": "32 GiB"}),
+    "full nodes": played(
+        {"guests": two_on_each("ct")},
+        {
+            "guest_memory": "9 GiB",
+            "node_memory": "32 GiB",
+            "guests": [{"id": guest["id"], "memory_used": "9 GiB"} for guest in two_on_each("ct")],
+        },
+    ),
     "containers": played({"guests": two_on_each("ct")}),
     "two links": played(simulator={"links": 2}),
     "ceph": played({"ceph": {}}),

@@ -9,8 +9,9 @@ import pytest
 import whole_run
 from whole_run import ROOT, Outcome
 
+PROBES = [{"tcp": {"port": 80}}, {"agent": True}]
 GUESTS: list[dict[str, Any]] = [
-    {"id": f"vm:{number}", "tier": "gold", "preferred_node": f"pve{node}", "probes": [{"agent": True}]}
+    {"id": f"vm:{number}", "tier": "gold", "preferred_node": f"pve{node}", "probes": PROBES}
     for number, node in ((101, 1), (103, 2), (105, 3))
 ]
 

@@ -399,7 +399,7 @@ DIRECT = (
     Direct("guest.py", BridgeDown("vm:101", "pve1", ("tap101i7",), HERE),
            "vm:101 has no NIC on pve1 that could be set down"),
     Direct("guest.py", BridgeDown("vm:101", "pve1", ("tap101i0",), ()),
-           "vm:101 has no probe in the inventory that could see it go; add guests.probes"),
+           "no probe of vm:101 asks a port or an application, so none would miss its network"),
     Direct("network.py", split(), "node pve1 has no address on a corosync link: its links cannot be cut"),
     Direct(
         "network.py",
@@ -455,6 +455,7 @@ ISOLATED = "tests/unit/faults/test_isolation.py"
 BOND = "tests/unit/faults/test_bonds.py"
 CEPH = "tests/unit/faults/test_ceph.py::test_what_could_go_wrong_is_not_begun"
 SAN = "tests/unit/faults/test_storage_paths.py"
+DESIGN = "tests/mutants/test_ruled_out.py"
 ELSEWHERE = {
     **dict.fromkeys(
         ("storage.py: is down already", "storage.py:storage_cut"), f"{SAN}::test_a_cut_that_would_do_harm_is_refused"
@@ -465,7 +466,10 @@ ELSEWHERE = {
     "storage_paths.py:storage_failover": f"{SAN}::test_a_failover_that_would_do_harm_is_refused",
     "ceph_load.py:preflight": "tests/daemons/test_ceph_load.py::test_every_end_removes_the_image",
     "slow_network.py:_refuse": "tests/sim/test_slow_networks.py::test_a_slow_network_is_refused",
-    "saturation.py:_refuse": "tests/sim/test_slow_networks.py::test_a_full_network_is_refused",
+    "slow_network.py:_rule_out": f"{DESIGN}::test_what_the_design_rules_out_is_not_applicable",
+    "resets.py: it has no bmc, pdu or operator": f"{UNIT}::test_a_node_that_nothing_could_reset_is_not_broken",
+    "saturation.py:_refuse": "tests/mutants/test_planted_defects.py::test_the_defect_is_caught_and_named",
+    "saturation.py:preflight": "tests/sim/test_slow_networks.py::test_a_full_network_is_refused",
     **dict.fromkeys(
         (
             "ceph.py: does not run; there is nothing to break",
@@ -578,7 +582,7 @@ class Raised:
         return file == self.where and any(words in part for part in self.words)
 
 
-REFUSING = {"PreflightRefused", "UnsafeTarget", "SiteBusy", "SiteDirty"}
+REFUSING = {"PreflightRefused", "RuledOut", "UnsafeTarget", "SiteBusy", "SiteDirty"}
 BEFORE = (
     "faults",
     "scenario",

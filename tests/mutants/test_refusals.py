@@ -274,7 +274,7 @@ REFUSED = {
         Wanted("ceph-rebuild-too-big", fields={"osds": [0]}),
         "osd-lost",
     ),
-    # 90 % of 16 GiB less what is used leaves each survivor 11.2 GiB: enough together, and not for the one of 18 GiB
+    # the survivors have enough together, but neither has it for the one of 18 GiB
     "memory too small": Refused(
         "crowded",
         cut("pve1"),

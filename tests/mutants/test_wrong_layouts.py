@@ -85,7 +85,7 @@ LAYOUTS = {
         "room-fits",
         "rejected",
         "room-fits",
-        ("east", "vm:101", "120.0 GiB"),
+        ("east", "vm:101", "54.0 GiB"),
         played={**PLAYED, "guest_memory": "60 GiB"},
     ),
     "unsaid": Found(

@@ -17,6 +17,7 @@ GIVEN_UP: dict[str, str] = {
     "destroy-unreferenced-disks": "a parameter of Proxmox VE that we sent, and no user gave",
     "CARD": "a placeholder in the description of a command",
     "along": "a word in an example's docstring",
+    "test_loss_of_one_path": "still a test in suites/, but the package itself names it no more",
     "purge": "a parameter of Proxmox VE that we sent, and no user gave",
 }
 """A name that is gone on purpose, as the message has it → why no user misses it."""

@@ -11,7 +11,7 @@ from known_site import KnownSite
 
 from pytest_pveha.describe import guest_blocks, simulated_copy
 from pytest_pveha.faults.fault import Reach
-from pytest_pveha.faults.safety.objections.guests import memory
+from pytest_pveha.faults.safety.objections.guests import takeover
 from pytest_pveha.handles.cluster import Cluster, GuestRow, Rules
 from pytest_pveha.handles.guest import Guests, Nodes
 from pytest_pveha.handles.ha_homes import homes, rightful, strangers
@@ -73,11 +73,10 @@ def objection(rules: Rules, lost: str, online: tuple[str, ...] = NODES) -> str |
         online=frozenset(online),
         free_memory=dict.fromkeys(online, 8),
         guests={row.sid: row for row in rows},
-        ha_rules=rules,
+        moving=frozenset(rules.resources),
+        rules=rules.followed | {name: rule for name, rule in (rules.rules or {}).items() if name not in rules.followed},
     )
-    for asked in ("moving", "candidates", "unplaceable"):
-        vars(survey).pop(asked, None)
-    return next((finding.code for finding in memory(survey, Reach(frozenset({lost})))), None)
+    return next((finding.code for finding in takeover(survey, Reach(frozenset({lost})))), None)
 
 
 def test_the_interlock_counts_on_the_other_nodes_alone() -> None:

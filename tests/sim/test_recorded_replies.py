@@ -24,7 +24,7 @@ STATES = [state for state in RECORDED if state != "version"]
 FIGURES = {
     *("cpu", "uptime", "timestamp", "maxmem", "maxcpu", "mem", "disk", "maxdisk", "pid", "uid", "digest", "meta"),
     *("vmgenid", "smbios1", "ssl_fingerprint", "cpuinfo", "memory", "rootfs", "swap", "loadavg", "idle", "wait", "ksm"),
-    *("current-kernel", "kversion", "pveversion", "level", "ostype", "unit-state", "kvm"),
+    *("current-kernel", "kversion", "pveversion", "level", "ostype", "unit-state", "kvm", "memhost"),
 }
 """What differs from site to site."""
 FLICKERING = re.compile(r"pressure.*")

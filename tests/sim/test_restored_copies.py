@@ -282,3 +282,11 @@ def test_vzdump_files_fail_no_check(name: str, warnings: list[str]) -> None:
     (check,) = (check for check in checks_about("backups") if check.name == name)
     found = check.ask(Lab(files=True).observer).found(check.code, check.title)
     assert [(one.code, one.level) for one in found] == [(code, "warning") for code in warnings]
+
+
+def test_a_backup_on_another_storage_is_restored() -> None:
+    lab = Lab(others={"other": [101]})
+    fault = lab.restore()
+    assert fault.volume.startswith("other:")
+    lab.may_start(fault, VM)
+    lab.heal(fault)

@@ -11,10 +11,10 @@ import pytest
 
 PACKAGE = Path(__file__).parents[2] / "pytest_pveha"
 
-EVERYBODY = {"errors", "clock", "passes", "extensions", "whole_files", "site_commands", "linux", "terms"}
+EVERYBODY = {"errors", "clock", "passes", "extensions", "whole_files", "site_commands", "linux", "terms", "programs"}
 """What every part may import; ``clock`` itself needs errors and passes alone."""
 
-FIELD = {"inventory", "handles", "observe", "record"}
+FIELD = {"inventory", "handles", "failover", "observe", "record"}
 """What acts on a site and remembers it. The wire is reached through handles alone."""
 
 RESULTS = {"judge", "evidence", "report", "history", "comparison"}
@@ -30,6 +30,7 @@ ALLOWED: dict[str, set[str]] = {
     "site_commands": set(),
     "linux": set(),
     "terms": set(),
+    "programs": set(),
     "inventory": set(),
     "wire": {"inventory"},
     "handles": {"inventory", "wire"},
@@ -37,7 +38,8 @@ ALLOWED: dict[str, set[str]] = {
     "describe": {"inventory", "wire", "handles"},
     "record": set(),
     "sim_client": {"inventory", "record"},
-    "observe": {"inventory", "handles", "record"},
+    "failover": {"handles"},
+    "observe": {"inventory", "handles", "failover", "record"},
     "readiness": FIELD,
     "faults": FIELD,
     "healing": {*FIELD, "faults", "sim_client"},
@@ -45,7 +47,7 @@ ALLOWED: dict[str, set[str]] = {
     "evidence": {"record"},
     "report": {"record", "judge", "evidence"},
     "history": {"record", "judge", "evidence"},
-    "forecast": {"handles", "observe", "record", "history"},
+    "forecast": {"handles", "failover", "observe", "record", "history"},
     "comparison": {"judge", "history", "report"},
     "overview": {"inventory", "observe", "judge", "report", "history", "comparison"},
     "scenario": {*FIELD, "readiness", "faults", "healing", "judge"},

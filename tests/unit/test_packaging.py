@@ -55,12 +55,13 @@ def test_wheel_holds_every_file_of_the_package(wheel: ZipFile) -> None:
             ("pytest_pveha/inventories/", ROOT / "inventories"),
         )
         for path in folder.rglob("*")
-        if path.is_file() and path.suffix in {".py", ".pyi", ".typed", ".css", ".j2", ".toml", ".yml"}
+        if path.is_file() and path.suffix in {".py", ".pyi", ".typed", ".css", ".j2", ".toml", ".yml", ".sh", ".pl"}
     }
     there = {name for name in wheel.namelist() if ".dist-info/" not in name}
     assert there == here
     assert {
         "pytest_pveha/py.typed",
+        "pytest_pveha/programs/ledger.sh",
         "pytest_pveha/report/templates/report.html.j2",
         "pytest_pveha/suites/nodes/test_power_loss.py",
         "pytest_pveha/inventories/sim-3node.yml",

@@ -59,7 +59,8 @@ OUT_OF_SCOPE = re.compile(r"^not applicable: (suites/\S+): (.*)$", re.MULTILINE)
 SAID_ON_SITE = {
     "on": "guests are on some nodes",
     "idle": "guests are on some nodes",
-    "residents": "guests are on some nodes",
+    "residents_of": "guests are on some nodes",
+    "with_bmc": "bmcs",
     "bond_members": "bonds",
     "with_disk_on": "the storage's type",
     "links_to": "the storage's type",
@@ -79,6 +80,7 @@ PARTS_OF_THE_CLUSTER = tuple(
     f"quorum/test_partition.py::{name}"
     for name in ("test_minority_stops_before_majority_starts", "test_idle_minority_is_left_alone")
 )
+IDLE_NODE = "nodes/test_idle_node.py::test_idle_node_is_lost"
 TWO_LOST = (
     "nodes/test_maintenance.py::test_loss_while_another_node_is_off",
     "combined/test_during_recovery.py::test_a_second_node_is_lost_meanwhile",
@@ -206,7 +208,7 @@ class Variant:
         other = may.get(test.removeprefix("suites/")) or may.get(plain) or may.get(plain.partition("::")[0])
         if plain in MOVED and {"rules", "groups"} & self.simulator.keys():
             return GOOD | {"not applicable", other or "not applicable"}
-        if plain in PARTS_OF_THE_CLUSTER:  # each of its sides is either idle or not
+        if plain in (*PARTS_OF_THE_CLUSTER, IDLE_NODE):  # each of its sides is either idle or not
             return GOOD | {"not applicable", other or "not applicable"}
         if other == "not applicable":
             return frozenset({other})
@@ -406,7 +408,7 @@ VARIANTS: Sequence[Variant] = (
     ),
     Variant(
         "rings-that-merge-late",
-        {"guests": [{**guest, "probes": [{"agent": True}]} for guest in guests(*THREE)]},
+        {"guests": [{**guest, "probes": [{"tcp": {"port": 80}}, {"agent": True}]} for guest in guests(*THREE)]},
         {"guests": [], "merge_rounds": 5},
         quick="quorum/test_quorum_loss.py::test_short_loss_of_quorum_resets_nobody",
     ),

@@ -10,12 +10,13 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
-from pytest_pveha.errors import PreflightRefused, SiteError
+from pytest_pveha.errors import PreflightRefused, RuledOut, SiteError
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.objections import backups, data, guests, manager, ourselves, storages, votes
 from pytest_pveha.faults.safety.objections.codes import Cause, Objections, objection
 from pytest_pveha.faults.safety.objections.words import listed, target
 from pytest_pveha.terms.finding import Finding, carrying, in_words
+from pytest_pveha.terms.left_out import RULED_OUT
 
 
 class SiteSurvey(
@@ -32,7 +33,7 @@ class SiteSurvey(
 Rule = Callable[[SiteSurvey, Reach], Objections]
 
 LEFT: tuple[Rule, ...] = (
-    votes.enough, votes.membership_time, manager.maintenance, guests.memory, guests.replicas,
+    votes.enough, votes.membership_time, manager.maintenance, guests.takeover, guests.replicas,
     data.clean, data.flags, data.stoppable, data.room, data.mons, ourselves.sight, ourselves.way,
 )  # fmt: skip
 """Rules about what is left by this fault and all that are in force already."""
@@ -100,12 +101,15 @@ def interlock(look: Callable[[Reach], SiteSurvey], reach: Reach, standing: Seque
     Raises:
         PreflightRefused: the site would not survive it, or that cannot be told. It carries the objections. Nothing
             was touched.
+        RuledOut: the site isn't built for it.
     """
     try:
         survey = look(reach.beside(standing))
         findings = objections(survey, reach, standing)
     except SiteError as error:
         raise _refusal(reach, [UNANSWERED("", str(error))]) from error
+    if design := [finding for finding in findings if finding.code == RULED_OUT.name]:
+        raise carrying(RuledOut(in_words(design)), *design)
     if findings:
         raise _refusal(reach, findings)
     return survey

@@ -143,6 +143,8 @@ class Session:
         plan = {"fault": name, **planned(fault, observer.site), "trial": trial, "unattended": unattended}
         if boots := learn_boot_times(observer, fault.reach.nodes):
             plan["boots"] = boots
+        if observer.left_down:
+            plan["left_down"] = sorted(observer.left_down)
         fault.preflight(observer)
         guests = observer.site.cluster.guests()
         self._sentinel.learn(observer.look(), guests)

@@ -14,6 +14,7 @@ import re
 from dataclasses import dataclass
 from typing import Any, Final
 
+from pytest_pveha import programs
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError, UsageError
 from pytest_pveha.handles.json_reply import an_object
@@ -26,137 +27,7 @@ NAME: Final = re.compile(r"pveha-[0-9a-f]{8}-ceph-load-[0-9]+")
 _NO_SUCH: Final = 2
 """Exit status of ``rbd`` if the pool or the image doesn't exist (ENOENT; seen on 16.2.15)."""
 
-PROGRAM: Final = r"""# pveha-ceph-load 1
-import collections, json, os, random, sys, threading, time
-
-verb, job = sys.argv[1], json.loads(sys.argv[2])
-LEASE, LOG = job["kept"] + ".lease", job["kept"] + ".log"
-SECOND, WINDOW, OBJECT = 10**9, 5, 4 << 20
-now = time.monotonic_ns
-
-
-def connect():
-    import rados, rbd
-    cluster = rados.Rados(conffile="", conf={"rbd_cache": "false", "client_mount_timeout": "10"})
-    cluster.connect()
-    return rbd, cluster.open_ioctx(job["pool"])
-
-
-def log(**line):
-    with open(LOG, "a") as file:
-        file.write(json.dumps(line) + "\n")
-
-
-def wanted():
-    try:
-        renewed = os.stat(LEASE).st_mtime_ns
-    except OSError:
-        return False
-    if renewed != lease[0]:
-        lease[:] = renewed, now()
-    return now() < min(lease[1] + job["lease"] * SECOND, started + job["seconds"] * SECOND)
-
-
-def write(image, number):
-    global due
-    data = os.urandom(job["block"])
-    try:
-        while not over.is_set():
-            with lock:
-                offset = fresh.pop() if fresh else None
-                counts = offset is None
-                if counts:
-                    offset = random.randrange(job["size"] // job["block"]) * job["block"]
-                    due = max(due + SECOND // job["rate"], now())
-                pause = (due - now()) / SECOND
-            if pause > 0 and over.wait(pause):
-                return
-            begun = pending[number] = now()
-            image.write(data, offset)
-            steps = (now() - begun) // 100000
-            with lock:
-                pending[number] = None
-                if counts:
-                    took[steps] += 1
-    except Exception as error:
-        log(error=str(error))
-        over.set()
-
-
-def load(image):
-    writers = [threading.Thread(target=write, args=(image, number)) for number in range(job["depth"])]
-    for writer in writers:
-        writer.start()
-    try:
-        since = None
-        while wanted() and not over.wait(0.25):
-            with lock:
-                until = now()
-                if since is None and not fresh:
-                    since = until
-                    took.clear()
-                if since is None or until - since < (WINDOW - 0.125) * SECOND:
-                    continue
-                done = sorted(took.items())
-                took.clear()
-                hung = sum(begun is not None and until - begun >= SECOND for begun in pending)
-            log(since=since, until=until, took=done, hung=hung)
-            since = until
-    finally:
-        over.set()
-        for writer in writers:
-            writer.join()
-
-
-def serve(ready):
-    rbd, pool = connect()
-    if not wanted():
-        raise OSError("its lease is gone")
-    rbd.RBD().create(pool, job["image"], job["size"], old_format=False, features=rbd.RBD_FEATURE_LAYERING)
-    try:
-        with rbd.Image(pool, job["image"]) as image:
-            os.write(ready, b"started")
-            os.close(ready)
-            load(image)
-    finally:
-        rbd.RBD().remove(pool, job["image"])
-
-
-def start():
-    answer, ready = os.pipe()
-    if os.fork():
-        os.close(ready)
-        said = os.read(answer, 4096).decode(errors="replace")
-        sys.exit(0 if said == "started" else said or "it ended without a word")
-    os.setsid()
-    for stream in range(3):
-        os.dup2(os.open(os.devnull, os.O_RDWR), stream)
-    try:
-        serve(ready)
-    except Exception as error:
-        if over.is_set():
-            os._exit(1)
-        os.write(ready, str(error).encode())
-    os._exit(0)
-
-
-try:
-    if verb == "check":
-        connect()
-    elif verb == "read":
-        os.utime(LEASE)
-        lines = open(LOG).read().split("\n")[:-1] if os.path.exists(LOG) else []
-        print(json.dumps({"now": now(), "lines": [json.loads(line) for line in lines[job["skip"]:]]}))
-    else:
-        started = due = now()
-        lease, lock, over = [None, started], threading.Lock(), threading.Event()
-        took, pending = collections.Counter(), [None] * job["depth"]
-        # the first write to an object creates it, which would make the time before the fault look slow
-        fresh = list(range(0, job["size"] - job["block"] + 1, OBJECT))
-        start()
-except Exception as error:
-    sys.exit(str(error))
-"""
+PROGRAM: Final = programs.text("ceph_load.py")
 
 
 @dataclass(frozen=True, slots=True)

@@ -232,7 +232,7 @@ def judge_downtime(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
         if test.update and answers[0].answer == "bad":
             raise Inconclusive(f"probe {name} did not respond before the update already ({answers[0].saw})")
         away = [outage for outage in away if test.update or not _by_people(test, subject, outage)]
-        agent = asked_by(test, name) == "agent"
+        agent = asked_by(test, name) in ("agent", "process")
         if not agent:
             away = [outage for outage in away if not readdressed(test, subject, (outage.start_high, outage.end_low))]
         elif len(probes) > 1 and not (away := [outage for outage in away if outage.low >= NOTICED]):
@@ -301,7 +301,8 @@ def _by_people(test: TestFacts, sid: str, outage: Outage) -> bool:
 )
 def downtime(guests: Iterable[HasSid]) -> Measure:
     """How long each guest was away in all since the fault, in seconds."""
-    return Measure(guests=tuple(guests))
+    chosen = tuple(guests)
+    return Measure(guests=chosen, applies=bool(chosen))
 
 
 def _could_not_ask(runs: Sequence[Samples], span: tuple[int, int]) -> bool:

@@ -10,7 +10,7 @@ from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge import scene
 from pytest_pveha.judge.guest_history import silences, touches
 from pytest_pveha.judge.measured import seconds_down, seconds_up
-from pytest_pveha.judge.outages import timing_probes
+from pytest_pveha.judge.outages import TIMES_AWAY, timing_probes
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.rules.rule import Breach, NoSubject, rule
 from pytest_pveha.record.kinds import NEVER
@@ -18,9 +18,6 @@ from pytest_pveha.terms.placement import Placement
 
 STOPPED: Final = ("request_stop", "stopped")
 """States in which somebody asked HA to stop a service."""
-
-TIMES_AWAY: Final = ("downtime", "recovery_time", "recovery_in_turn", "time_after_return")
-"""Measures of how long a guest is away. A test that claims one has a time of its own for the guest."""
 
 
 @rule(
@@ -33,7 +30,8 @@ TIMES_AWAY: Final = ("downtime", "recovery_time", "recovery_in_turn", "time_afte
 def late_recoveries(test: TestFacts) -> Iterator[Breach]:
     """No outage of a guest under HA lasts longer than its RTO, unless the test claims another time for it.
 
-    A claim doesn't cover outages that begin after it and after the last heal, such as on the way home.
+    A claim doesn't cover outages that begin after it and after the last heal, such as on the way home. The consent
+    may let a guest stay down during a fault.
     """
     scene.nodes(test)
     limits = {sid: guest.rto for sid, guest in test.scene.guests.items() if guest.ha and guest.rto}
@@ -49,6 +47,8 @@ def late_recoveries(test: TestFacts) -> Iterator[Breach]:
         away = [outage for probe in timing_probes(test, sid) for outage in silences(test, probe)]
         away = [outage for outage in away if outage.end[1] > begin]
         away = [outage for outage in away if outage.begin[0] and not touches(outage.possibly, stopped)]
+        healed = [fault.healed_at or NEVER for fault in test.faults if sid in fault.left_down]
+        away = [outage for outage in away if outage.begin[0] > max(healed, default=0)]
         away = [outage for outage in away if sid not in claimed or outage.begin[0] > later]
         if not away:
             continue

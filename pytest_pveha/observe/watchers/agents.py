@@ -1,11 +1,17 @@
-"""Probe a guest from inside: a VM by its agent through the API, a container by a command on its node."""
+"""Probe a guest through its node: a VM's agent, a command in a container, or only the guest's process."""
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import replace
 from typing import Final
 
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError
 from pytest_pveha.handles.agent import AgentAway, Inside
+from pytest_pveha.handles.guest import Guest, Guests
+from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.guest_id import GuestId
 
@@ -16,38 +22,38 @@ AGENT_TIMEOUT: Final = 3.7
 """Seconds for an answer."""
 
 
-class AgentProbe:
-    """Asks whether a guest answers inside. If it cannot be asked it is not silent, unless the cluster has lost its
+class _ByItsNode(ABC):
+    """Asks a guest's node about it. If that can't be asked the guest isn't silent, unless the cluster has lost the
     node."""
 
-    what = "agent"
+    what: str
     every = EVERY
     timeout = None
 
     def __init__(self, observer: Observer, sid: str) -> None:
         self._observer = observer
         self._node = ""
-        self._inside: dict[str, Inside] = {}
-        """Node → the way into the guest there. It knows whether its last question is still open."""
         self.subject = sid
-        self.name = f"agent:{sid}"
+        self.name = f"{self.what}:{sid}"
+
+    @abstractmethod
+    def _trouble(self, node: str) -> str:
+        """Return what is wrong with the guest on that node; empty if nothing is."""
 
     def ask(self) -> tuple[str, str]:
         """Return ``bad`` if the guest did not answer, or the cluster has lost its node; ``unknown`` if it was not
         asked."""
-        site, node = self._observer.site, ""
+        node = ""
         try:
-            node = self._node or site.cluster.guests()[self.subject].node
-            if node not in self._inside:
-                self._inside[node] = site.inside(self.subject, node)
-            self._inside[node].ping(site.clock.deadline(AGENT_TIMEOUT))
-        except (AgentAway, SiteError, KeyError) as error:
+            node = self._node or self._observer.site.cluster.guests()[self.subject].node
+            trouble = self._trouble(node)
+        except (SiteError, KeyError) as error:
             self._node = ""  # the guest may have moved
             if isinstance(error, AgentAway) or self._lost(node):
                 return "bad", ""
             return "unknown", self._why(error)
-        self._node = node
-        return "good", ""
+        self._node = "" if trouble else node
+        return "bad" if trouble else "good", trouble
 
     def _why(self, error: Exception) -> str:
         """Return the API's error, with the privilege that our token lacks; empty if the API did not answer.
@@ -56,9 +62,9 @@ class AgentProbe:
         """
         if isinstance(error, KeyError):
             return f"the API does not show {self.subject} to our token; give it VM.Audit on {_path(self.subject)}"
-        if isinstance(error, AuthRefused):
+        if isinstance(error, AuthRefused) and isinstance(self, AgentProbe):
             return f"{error} It needs VM.GuestAgent.Audit (VM.Monitor before PVE 9) on {_path(self.subject)}"
-        return str(error) if isinstance(error, ProtocolError) else ""
+        return str(error) if isinstance(error, ProtocolError | AuthRefused) else ""
 
     def _lost(self, node: str) -> bool:
         """Whether a quorate cluster says that the guest's node is offline. Without quorum a node calls all others
@@ -69,6 +75,57 @@ class AgentProbe:
         except SiteError:
             return False
         return membership.quorate and membership.online.get(node) is False
+
+
+class AgentProbe(_ByItsNode):
+    """Asks whether a guest answers inside."""
+
+    what = "agent"
+
+    def __init__(self, observer: Observer, sid: str) -> None:
+        super().__init__(observer, sid)
+        self._inside: dict[str, Inside] = {}
+        """Node → the way into the guest there. It knows whether its last question is still open."""
+
+    def _trouble(self, node: str) -> str:
+        site = self._observer.site
+        if node not in self._inside:
+            self._inside[node] = site.inside(self.subject, node)
+        self._inside[node].ping(site.clock.deadline(AGENT_TIMEOUT))
+        return ""
+
+
+class ProcessProbe(_ByItsNode):
+    """Asks whether a guest's process runs. That says nothing about its boot or its application."""
+
+    what = "process"
+    _last = "", 0
+    """Node and uptime of the last answer."""
+
+    def _trouble(self, node: str) -> str:
+        site = self._observer.site
+        state = site.cluster.guest_state(self.subject, node, site.clock.deadline(AGENT_TIMEOUT))
+        (was_on, uptime), self._last = self._last, (node, state.uptime)
+        if state.status != "running":
+            return f"it is {state.status}"
+        # HA may restart a guest between two questions
+        return "it was restarted" if was_on == node and state.uptime < uptime else ""
+
+
+def by_process_without_agent(site: Site) -> Site:
+    """Return the site with a probe of the process for each VM that has only an agent probe, and no agent configured."""
+    alone = [one.sid for one in (*site.guests, *site.without_ha) if one.agent and not one.on_network]
+    lacking = set[str]()
+    if vms := [sid for sid in alone if GuestId.of(sid).is_vm]:
+        with suppress(SiteError):  # the readiness checks say why
+            for sid, row in site.cluster.guests().items():
+                if sid in vms and row.status == "running" and not site.cluster.guest_state(sid, row.node).agent:
+                    lacking.add(sid)
+
+    def probed(guests: Iterable[Guest]) -> Guests:
+        return Guests(replace(one, agent=False, process=True) if one.sid in lacking else one for one in guests)
+
+    return replace(site, guests=probed(site.guests), without_ha=tuple(probed(site.without_ha))) if lacking else site
 
 
 def _path(sid: str) -> str:

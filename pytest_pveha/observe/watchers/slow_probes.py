@@ -8,7 +8,7 @@ from typing import Protocol
 from pytest_pveha.clock import SECOND, Task
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.watchers.agents import AgentProbe
+from pytest_pveha.observe.watchers.agents import AgentProbe, ProcessProbe
 from pytest_pveha.observe.watchers.applications import CommandProbe, ConnectProbe, EchoProbe, PageProbe
 from pytest_pveha.observe.watchers.streaks import Streaks
 
@@ -44,6 +44,7 @@ def slow_probes(observer: Observer, guest: Guest) -> list[SlowProbe]:
     """Return the guest's slow probes by the inventory."""
     return [
         *([AgentProbe(observer, guest.sid)] if guest.agent else []),
+        *([ProcessProbe(observer, guest.sid)] if guest.process else []),
         *(PageProbe(observer, guest.sid, page, number) for number, page in enumerate(guest.pages, 1)),
         *(CommandProbe(observer, guest.sid, client, number) for number, client in enumerate(guest.clients, 1)),
         *(ConnectProbe(observer, guest.sid, port, number) for number, port in enumerate(guest.slow_ports, 1)),

@@ -83,7 +83,7 @@ def backup_corrupt(site: Site) -> None:
     also=[
         Catch(
             "suites/readiness/test_readiness.py::test_backups_are_ready[backups-recent]",
-            "rejected",
+            "accepted",
             finds="backups-recent",
             naming=("vm:101",),
             site="backups",
@@ -164,7 +164,7 @@ def pbs_on_same_ceph(site: Site) -> None:
     "the first HA guest has a second disk that is left out of its backups",
     "it was new, large and empty then; and of a container's mount points none is taken along unless that is said",
     caught_by="suites/readiness/test_readiness.py::test_backups_are_ready[backups-whole]",
-    verdict="rejected",
+    verdict="accepted",
     finds="backups-whole",
     naming=("vm:101", "scsi1"),
     site="backups",

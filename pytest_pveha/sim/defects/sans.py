@@ -127,11 +127,8 @@ def san_failover_slow(site: Site) -> None:
 @defect(
     "multipath gives up after 20 s, so half a minute without storage would make guests read-only",
     "no_path_retry 4 was copied from a guide for a database cluster",
-    caught_by=f"{_SUITE}::test_one_node_without_storage[vault]",
-    verdict="not proven",
-    finds="refused",
-    naming=("no_path_retry 4",),
-    site="san",
+    caught_by="tests/mutants/test_ruled_out.py",
+    verdict="not applicable",
 )
 def san_queueing_short(site: Site) -> None:
     site.replace("no_path_retry", lambda retries, node: 4)

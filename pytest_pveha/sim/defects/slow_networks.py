@@ -69,10 +69,8 @@ def own_filter_comes_first(site: Site) -> None:
 @defect(
     "the last node's kernel has no netem",
     "it was built by hand, or the node is a container",
-    caught_by=_NODE,
-    verdict="not proven",
-    finds="refused",
-    naming=("pve3", "sch_netem"),
+    caught_by="tests/mutants/test_ruled_out.py",
+    verdict="not applicable",
 )
 def kernel_without_netem(site: Site) -> None:
     site.replace("kernel_module", lambda there, node, module: node is not site.last_node or module != "sch_netem")

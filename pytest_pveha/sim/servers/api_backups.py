@@ -17,23 +17,26 @@ _PACKED = 4
 
 def is_it(call: Call, storage: str) -> bool:
     """Return whether the storage is the backup server's."""
-    spec = call.world.pbs.spec
-    return spec is not None and spec.storage == storage
+    return storage in call.world.pbs.storages
 
 
 def configured(call: Call) -> list[dict[str, Any]]:
-    """Return the storage's entry in /etc/pve/storage.cfg, if there is one."""
+    """Return the entries of the storages for backups in /etc/pve/storage.cfg."""
+    return [entry(call, storage) for storage in call.world.pbs.storages]
+
+
+def entry(call: Call, storage: str) -> dict[str, Any]:
+    """Return one of these entries."""
     pbs = call.world.pbs
-    if pbs.spec is None:
-        return []
+    assert pbs.spec is not None
+    plain = {"storage": storage, "content": "backup", "shared": 1, "digest": digest("storage.cfg")}
     if pbs.files:
-        folder = {"type": "dir", "path": f"/mnt/{pbs.spec.storage}", "content": "backup", "shared": 1}
-        return [{"storage": pbs.spec.storage, **folder, "digest": digest("storage.cfg")}]
+        return {**plain, "type": "dir", "path": f"/mnt/{storage}"}
     key = {"encryption-key": "1"} if pbs.key_there else {}
-    space = {"namespace": pbs.spec.namespace} if pbs.spec.namespace else {}
+    namespace = pbs.spec.namespace if storage == pbs.spec.storage else storage
+    space = {"namespace": namespace} if namespace else {}
     where = {"server": pbs.address, "datastore": pbs.spec.datastore, "username": OWNER, **space, **key}
-    plain = {"storage": pbs.spec.storage, "type": "pbs", "content": "backup", "shared": 1}
-    return [{**plain, **where, "digest": digest("storage.cfg")}]
+    return {**plain, "type": "pbs", **where}
 
 
 def status(call: Call) -> dict[str, Any]:
@@ -50,7 +53,7 @@ def content(call: Call, storage: str) -> list[dict[str, Any]]:
     if not call.world.pbs.answering:
         raise ApiError(500, f"{storage}: error fetching datastores - 500 Can't connect to the server:8007")
     vmid, kind = call.number("vmid"), call.params.get("content")
-    backups = [_backup(call.world.pbs, storage, snapshot) for snapshot in call.world.pbs.snapshots]
+    backups = [_backup(call.world.pbs, storage, snapshot) for snapshot in call.world.pbs.on(storage)]
     return [row for row in backups if vmid in (None, row["vmid"]) and kind in (None, row["content"])]
 
 

@@ -54,6 +54,8 @@ def _status_entry(facts: Facts, node: Node) -> dict[str, Any]:
     }
 
 
+_SYSTEM = 2 << 30
+"""Bytes of memory that a node without guests uses."""
 _FIGURES = frozenset({"cpu", "disk", "maxcpu", "maxdisk", "maxmem", "mem", "uptime"})
 
 
@@ -83,8 +85,7 @@ def _guest_resource(facts: Facts, guest: Guest) -> dict[str, Any]:
         "maxcpu": 1,
         "maxdisk": 0,
         "maxmem": guest.spec.memory_bytes,
-        "mem": 0,
-        "memhost": 0,
+        **guest_memory(guest, running=running),
         "name": guest.name,
         "netin": 0,
         "netout": 0,
@@ -121,12 +122,8 @@ def _seen(call: Call, row: dict[str, Any]) -> dict[str, Any]:
 
 
 def _node_resource(facts: Facts, node: Node) -> dict[str, Any]:
-    entry: dict[str, Any] = {
-        "cgroup-mode": 2,
-        "hastate": facts.ha_status["manager_status"].get("node_status", {}).get(node.name, "unknown"),
-        **node_entry(facts, node),
-    }
-    return entry
+    state = facts.ha_status["manager_status"]["node_status"].get(node.name)
+    return {"cgroup-mode": 2, **({"hastate": state} if state else {}), **node_entry(facts, node)}
 
 
 def node_entry(facts: Facts, node: Node) -> dict[str, Any]:
@@ -143,13 +140,20 @@ def node_entry(facts: Facts, node: Node) -> dict[str, Any]:
         "maxmem": facts.world.points.ask("node_memory", node.spec.memory_bytes, node),
     }
     if status == "online":
-        entry |= {"cpu": 0.05, "disk": DISK["disk"], "mem": used(node), "uptime": int(facts.uptime(node))}
+        entry |= {"cpu": 0.05, "disk": DISK["disk"], "mem": used(facts, node), "uptime": int(facts.uptime(node))}
     return entry
 
 
-def used(node: Node) -> int:
-    """Return the bytes of memory in use."""
-    return node.spec.memory_bytes // 5
+def used(facts: Facts, node: Node) -> int:
+    """Return the bytes of memory that the node's system and its running guests use."""
+    guests = sum(guest.spec.uses for guest in facts.world.guests.values() if node.name in guest.processes)
+    return min(_SYSTEM + guests, facts.world.points.ask("node_memory", node.spec.memory_bytes, node))
+
+
+def guest_memory(guest: Guest, *, running: bool) -> dict[str, int]:
+    """Return the guest's use of memory, by its own count and by its node's. A container has only the first."""
+    uses = guest.spec.uses if running else 0
+    return {"mem": uses, "memhost": uses if guest.kind == "vm" else 0}
 
 
 def _storage_resource(facts: Facts, node: Node) -> dict[str, Any]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import Any
 
 from pytest_pveha.clock import SECOND
+from pytest_pveha.sim.servers.api_cluster import guest_memory
 from pytest_pveha.sim.servers.api_registry import PARAMETERS, ApiError, Call, asked, route
 from pytest_pveha.sim.servers.facts import Facts
 from pytest_pveha.sim.servers.storage_facts import configured
@@ -145,8 +146,7 @@ def _guest_entry(facts: Facts, guest: Guest) -> dict[str, Any]:
         "disk": 0,
         "maxdisk": 0,
         "maxmem": guest.spec.memory_bytes,
-        "mem": 0,
-        "memhost": 0,
+        **guest_memory(guest, running=uptime is not None),
         "name": guest.name,
         "netin": 0,
         "netout": 0,

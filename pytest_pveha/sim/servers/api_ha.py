@@ -124,7 +124,7 @@ def ha_move(call: Call, sid: str, verb: str) -> dict[str, Any] | None:
     sid = _sid(call, sid)
     if sid not in {resource["sid"] for resource in call.facts.ha_resources}:
         raise ApiError(500, f"resource '{sid}' is not HA managed")
-    services = call.facts.ha_status["manager_status"]["service_status"]
+    services = call.facts.ha_status["manager_status"].get("service_status", {})
     if services.get(sid, {}).get("state") == "error":
         raise ApiError(500, f"service '{sid}' in error state, must be disabled and fixed first")
     _queue(call, f"{verb} {sid} {target}")
@@ -138,7 +138,7 @@ def _company(call: Call, sid: str, target: str) -> dict[str, Any]:
     view = call.facts.view
     resources = {resource["sid"]: resource for resource in view.resources}
     rules, _ = compiled(view.rules | groups_as_rules(view.groups, resources), call.world.nodes)
-    services: dict[str, Facts] = call.facts.ha_status["manager_status"]["service_status"]
+    services: dict[str, Facts] = call.facts.ha_status["manager_status"].get("service_status", {})
     along = [partner for partner in sorted(rules.together.get(sid, ())) if partner in services]
     blocking = [
         {"sid": partner, "cause": "resource-affinity"}

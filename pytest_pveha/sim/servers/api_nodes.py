@@ -27,7 +27,8 @@ def nodes(call: Call) -> list[dict[str, Any]]:
 def node_status(call: Call, node: str) -> dict[str, Any]:
     """Return the node's hardware, load and uptime."""
     facts = call.facts
-    total, taken = facts.world.points.ask("node_memory", facts.node.spec.memory_bytes, facts.node), used(facts.node)
+    total = facts.world.points.ask("node_memory", facts.node.spec.memory_bytes, facts.node)
+    taken = used(facts, facts.node)
     cpus = facts.world.points.ask("node_cpus", CPUS, facts.node)
     return {
         "boot-info": {"mode": "efi", "secureboot": 0},

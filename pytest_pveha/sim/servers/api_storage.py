@@ -37,7 +37,7 @@ def storages(call: Call) -> list[dict[str, Any]]:
 def storage(call: Call, storage: str) -> dict[str, Any]:
     """Return one storage's configuration."""
     return (
-        api_backups.configured(call)[0]
+        api_backups.entry(call, storage)
         if api_backups.is_it(call, storage)
         else _configured(call.world, _named(call, storage))
     )
@@ -68,7 +68,7 @@ def _configured(world: World, storage: Storage) -> dict[str, Any]:
                 "target": f"iqn.2003-01.example:{storage.name}",
             }
         case "san":
-            known |= {"vgname": storage.name}
+            known |= {"type": storage.spec.plugin} if storage.spec.plugin else {"vgname": storage.name}
         case "rbd":
             known |= {"pool": storage.name, "krbd": 0}
         case "cephfs":

@@ -69,7 +69,7 @@ def _written(facts: Facts, path: str) -> str | None:
         pending = facts.world.points.ask("pending_changes", dict[str, str](), guest)
         return _settings(configured(facts, guest)) + (f"\n[PENDING]\n{_settings(pending)}" if pending else "")
     if (match := re.fullmatch(r"/etc/pve/nodes/([^/]+)/lrm_status", path)) and match[1] in facts.world.nodes:
-        status = facts.ha_status["lrm_status"].get(match[1])
+        status = facts.world.pmxcfs.read(facts.node).lrm.get(match[1])
         return None if status is None else json.dumps(status)
     if (text := mounts.content(facts, path)) is not None:
         return text
@@ -81,7 +81,7 @@ def _written(facts: Facts, path: str) -> str | None:
         guest = facts.world.guests.get(int(match[1]))
         process = guest.processes.get(name) if guest is not None and guest.kind == "vm" else None
         return None if process is None else f"{process.pid}\n"
-    if (backup := facts.world.pbs.spec) is not None and path == f"/etc/pve/priv/storage/{backup.storage}.enc":
+    if path in (f"/etc/pve/priv/storage/{storage}.enc" for storage in facts.world.pbs.storages):
         return '{"kdf":null,"fingerprint":"' + KEY + '"}\n' if facts.world.pbs.key_there else None
     # the BMC's driver is no part of the kernel's watchdog core, so it is not there (drivers/char/ipmi/ipmi_watchdog.c)
     if path.startswith(_WATCHDOG) and facts.node.spec.watchdog_driver != "ipmi_watchdog":

@@ -32,7 +32,7 @@ class Current:
 
     def entries(self) -> list[Entry]:
         """Return the entries for quorum, master, fencing, LRMs and services."""
-        view, lrms = self._view, self._view.manager_status["lrm_status"]
+        view, lrms = self._view, self._view.manager_status.get("lrm_status", {})
         quorum = {
             "id": "quorum",
             "node": view.node,

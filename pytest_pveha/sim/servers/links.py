@@ -92,6 +92,9 @@ def links_with_addresses(facts: Facts) -> list[dict[str, Any]]:
         row(name)["addr_info"].append({"family": "inet", "local": address, "prefixlen": 24, "scope": "global"})
     row(carried.get("guest", "eno1"))["master"] = "vmbr0"
     row("vmbr0").update(mtu=ask("bridge_mtu", MTU, node), linkinfo={"info_kind": "bridge"})
+    for vnet in facts.world.spec.vxlan_vnets:  # pve-network, Zones/VxlanPlugin.pm
+        row(f"vxlan_{vnet}").update(mtu=MTU - 50, master=vnet, linkinfo={"info_kind": "vxlan"})
+        row(vnet).update(mtu=MTU - 50, linkinfo={"info_kind": "bridge"})
     return [{"mtu": MTU, **link} for link in rows.values()]
 
 

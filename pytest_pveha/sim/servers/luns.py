@@ -51,7 +51,7 @@ class Lun:
 def luns(facts: Facts) -> list[Lun]:
     """Return the node's LUNs, one for each storage on iSCSI or Fibre Channel."""
     world, node, numbers, found = facts.world, facts.node, count(1), []
-    for at, storage in enumerate(one for one in world.storages if one.kind in ("iscsi", "san")):
+    for at, storage in enumerate(one for one in world.storages if one.kind in ("iscsi", "san") and not one.spec.nvme):
         wwid, san = f"36001405{at + 1:025x}", storage.san
         if san is None:
             reached = world.storages.reaches(node, storage)
@@ -72,6 +72,7 @@ def luns(facts: Facts) -> list[Lun]:
                 )
                 for path in san.paths(node)
             )
+            disks = tuple(disk for disk in disks if world.points.ask("san_path_listed", True, node, disk.path))
             found.append(Lun(storage, wwid, f"dm-{at + 5}" * world.points.ask("multipathed", True, node), disks))
     return found
 

@@ -169,7 +169,7 @@ def _chosen(world: World, params: dict[str, str]) -> list[Snapshot]:
         raise _Refused(400, "ENOENT: No such file or directory")
     return [
         snapshot
-        for snapshot in world.pbs.snapshots
+        for snapshot in world.pbs.on(world.pbs.storages[-1])
         if space == spec.namespace
         and kind in (None, snapshot.kind)
         and number in (None, str(snapshot.vmid))

@@ -85,7 +85,6 @@ def _from_spec(world: Core, guest: Guest) -> dict[str, str]:
     disk = f"{storage}:vm-{vmid}-disk-0,{size}"
     parts = {
         "net0": f"virtio={mac},bridge=vmbr0",
-        "onboot": str(int(guest.spec.onboot)),
         "scsi0": disk,
     }
     return {
@@ -94,6 +93,7 @@ def _from_spec(world: Core, guest: Guest) -> dict[str, str]:
         "memory": memory,
         "meta": f"creation-qemu=10.1.2,ctime={world.spec.epoch_utc}",
         "name": guest.name,
+        **({"onboot": str(int(guest.spec.onboot))} if guest.spec.disk_bytes or not guest.spec.ha else {}),
         "ostype": "l26",
         **(parts if guest.spec.disk_bytes else {}),
         "serial0": "socket",

@@ -12,6 +12,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
+from pytest_pveha.sim.world.configs import config_of
 from pytest_pveha.sim.world.model import Guest, GuestProcess, Node, Report, Task
 
 if TYPE_CHECKING:
@@ -101,9 +102,13 @@ class GuestActs:
         return self._world.points.ask("start_error", "", guest, node) or None
 
     def _has_memory(self, node: Node, guest: Guest) -> bool:
-        """Return whether the node has enough memory for the guest beside those that run there."""
-        used = sum(other.spec.memory_bytes for other in self._world.guests.values() if node.name in other.processes)
-        return used + guest.spec.memory_bytes <= self._world.points.ask("node_memory", node.spec.memory_bytes, node)
+        """Return whether the node has enough memory for the VM beside what its guests use.
+
+        Linux overcommits, and refuses only an allocation of more than all its memory (mm/overcommit-accounting.rst).
+        """
+        used = sum(other.spec.uses for other in self._world.guests.values() if node.name in other.processes)
+        total: int = self._world.points.ask("node_memory", node.spec.memory_bytes, node)
+        return max(used + guest.spec.uses, guest.spec.memory_bytes) <= total
 
     def run(self, guest: Guest, node: Node) -> GuestProcess:
         """Start the guest's process on the node without any check."""
@@ -355,10 +360,18 @@ class GuestActs:
             self._world.truth("guest_silent", {"vmid": guest.vmid, "node": node})
 
     def start_all(self, node: Node) -> None:
-        """Start the guests without HA that have ``onboot``, one after the other, whether or not they ran before."""
+        """Start the guests whose configuration has ``onboot``, one after the other, whether or not they ran before.
+
+        Those that HA manages are left out (pve-manager 9.2, API2/Nodes.pm, get_start_stop_list).
+        """
         task = self._world.open_task(node, "startall", "", "root@pam")
+        resources = self._world.pmxcfs.store.resources
         waiting = [
-            g for g in self._world.guests.values() if not g.spec.ha and g.spec.onboot and g.config_node == node.name
+            guest
+            for guest in self._world.guests.values()
+            if guest.config_node == node.name
+            and resources.get(guest.sid, {"state": "ignored"})["state"] == "ignored"
+            and config_of(self._world, guest).get("onboot") == "1"
         ]
         by = ("pve-guests", task.pid)
 

@@ -144,6 +144,17 @@ class Pbs:
         """Whether the backups are vzdump files in a shared folder instead."""
         return self.spec is not None and self.spec.files
 
+    @property
+    def storages(self) -> list[str]:
+        """The cluster's storages for backups."""
+        return [] if self.spec is None else [*self.spec.others, self.spec.storage]
+
+    def on(self, storage: str) -> list[Snapshot]:
+        """Return the backups on that storage."""
+        assert self.spec is not None
+        places = {vmid: name for name, vmids in self.spec.others.items() for vmid in vmids}
+        return [snapshot for snapshot in self.snapshots if places.get(snapshot.vmid, self.spec.storage) == storage]
+
     def volume(self, snapshot: Snapshot) -> str:
         """Return the backup's name on its storage (pve-storage 9.1.7: PBSPlugin.pm; Storage.pm, archive_info)."""
         if not self.files:

@@ -118,7 +118,7 @@ class Restores:
         """Return the snapshot with that volume id. Raises Refused if there is none, or the server is silent."""
         pbs = self._pbs
         storage, _, rest = archive.partition(":")
-        if pbs.spec is None or storage != pbs.spec.storage:
+        if storage not in pbs.storages:
             raise Refused(f"storage '{storage}' does not exist")
         if not pbs.answering:
             raise Refused(f"{storage}: error fetching datastores - 500 Can't connect to the server:8007")

@@ -73,6 +73,7 @@ class San:
         self._paths: dict[str, list[SanPath]] = {}
         self._pathless: dict[str, int] = {}
         self.failed_over = False
+        world.points.on("node_booted", self._scan)
 
     def paths(self, node: Node) -> list[SanPath]:
         return self._paths.setdefault(node.name, [SanPath(number) for number in range(self._spec.paths)])
@@ -80,6 +81,18 @@ class San:
     def works(self, node: Node, path: SanPath) -> bool:
         """Return whether multipath uses the path."""
         return self._world.points.ask("san_path_works", not (path.failed or path.by_hand), node, path)
+
+    def stands_by(self, path: SanPath) -> bool:
+        """Return whether the path leads to the controller that waits for a failover."""
+        return self._spec.standby and path.number % 2 != self.failed_over
+
+    def _scan(self, node: Node) -> None:
+        """Look for partitions on each path, as a booting kernel does (Linux 6.12: block/blk-mq.c, fs/buffer.c)."""
+        for number in range(self._spec.paths):
+            if self.stands_by(SanPath(number)):
+                disk = disk_name(self._first_disk + number)
+                self._world.log(node, "kernel", f"I/O error, dev {disk}, sector 0 op 0x0:(READ) flags 0x0 phys_seg 1")
+                self._world.log(node, "kernel", f"Buffer I/O error on dev {disk}, logical block 0, async page read")
 
     def retries(self, node: Node) -> int | None:
         """Return no_path_retry; None for ``queue``."""

@@ -128,7 +128,7 @@ class Storages:
         for storage in self._served:
             if storage.kind == "san":
                 storage.san = San(world, storage.spec, self.follow, partial(self.fail_requests, storage), disk)
-            disk += storage.spec.paths if storage.san else storage.kind == "iscsi"
+            disk += storage.spec.paths * (not storage.spec.nvme) if storage.san else storage.kind == "iscsi"
         self._waits: dict[tuple[str, str], list[Wait]] = {}
         self._silent: dict[tuple[str, str], int] = {}
         """When the path of a (storage, node) was lost."""

@@ -6,10 +6,14 @@ import marshal
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
+from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.world.model import Facts, Node, Report, Task
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.world.cluster import Cluster
+
+_GONE = 3600
+"""Seconds for which HA lists a node that was removed (pve-ha-manager 5.2, NodeStatus.pm)."""
 
 
 class ClusterView:
@@ -47,10 +51,17 @@ class ClusterView:
 
     @cached_property
     def manager_status(self) -> Facts:
-        """``data`` of ``/cluster/ha/status/manager_status``: manager_status, lrm_status, quorum."""
+        """``data`` of ``/cluster/ha/status/manager_status``: manager_status, lrm_status, quorum.
+
+        The LRMs are those of the nodes that the master lists (pve-ha-manager 5.2, API2/HA/Status.pm).
+        """
+        manager = _copied(self._content.manager) if "master_node" in self._content.manager else {"node_status": {}}
+        if manager["node_status"] and self._world.timeline.now < _GONE * SECOND:
+            manager["node_status"] |= dict.fromkeys(self._world.spec.removed_nodes, "gone")
+        lrms = {name: self._content.lrm.get(name, {"mode": "unknown"}) for name in manager["node_status"]}
         return {
-            "lrm_status": _copied(self._content.lrm),
-            "manager_status": _copied(self._content.manager),
+            **({"lrm_status": _copied(lrms)} if lrms else {}),
+            "manager_status": manager,
             # PVE shows this one as text
             "quorum": {"node": self.node, "quorate": "1" if self.quorate else ""},
         }

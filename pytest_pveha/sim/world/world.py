@@ -333,10 +333,12 @@ class World(Hosting):
             store.options["bwlimit"] = f"migration={self.spec.migration_mib * 1024:.0f}"
         if self.spec.crs != "basic":
             store.options["crs"] = {"ha": self.spec.crs}
-        store.manager = {
+        store.manager = {"node_status": {}, "service_status": services}
+        if not store.resources:  # it never had a master
+            return
+        store.manager |= {
             "master_node": master,
             "node_status": dict.fromkeys(sorted(self.nodes), "online"),
-            "service_status": services,
             "timestamp": self.spec.epoch_utc if services else self.spec.epoch_utc - 86400,
         }
 

@@ -13,7 +13,7 @@ import pytest
 from fake_site import EPOCH, NOW, ManualClock, fake_node, fake_observer, manager, membership, methods, printed, state
 
 from pytest_pveha.clock import SECOND, Decided
-from pytest_pveha.errors import PreflightRefused, ProtocolError, Unreachable
+from pytest_pveha.errors import PreflightRefused, ProtocolError, RuledOut, Unreachable
 from pytest_pveha.faults import resets as crash_resets
 from pytest_pveha.faults.crash import DaemonKilled, DaemonsFrozen, KernelCrash
 from pytest_pveha.faults.fault import Fault
@@ -209,6 +209,14 @@ def test_a_node_without_power_control_is_crashed_only_if_it_returns() -> None:
     stays_dark.preflight(observer(without_bmc(Pdu())))
     with pytest.raises(PreflightRefused):
         stays_dark.preflight(observer(without_bmc()))
+
+
+def test_a_node_that_nothing_could_reset_is_not_broken() -> None:
+    site = without_bmc()
+    site.victim.says = {key: text for key, text in site.victim.says.items() if "sysrq" not in key}
+    for fault in (CRASH, KILLED, FROZEN):
+        with pytest.raises(RuledOut):
+            fault.preflight(observer(site))
 
 
 def test_outlets_that_are_off_belong_to_another_machine() -> None:

@@ -13,14 +13,16 @@ from hypothesis import given
 from hypothesis import strategies as st
 from known_site import KnownSite, Wanted, codes, replace
 
-from pytest_pveha.errors import PreflightRefused, Unreachable
+from pytest_pveha.errors import PreflightRefused, RuledOut, Unreachable
 from pytest_pveha.faults.fault import Act, CephLoss, GuestLoss, QuorumLoss, Reach, Restoring
 from pytest_pveha.faults.safety.interlock import interlock, losses, objections
 from pytest_pveha.faults.safety.objections.backups import RestoreSource
 from pytest_pveha.faults.safety.objections.data import CephState
+from pytest_pveha.faults.safety.objections.guests import left_down
 from pytest_pveha.faults.safety.objections.manager import busy
 from pytest_pveha.faults.safety.objections.ourselves import needs
 from pytest_pveha.faults.safety.objections.words import target
+from pytest_pveha.faults.shutdown import CleanReboot
 from pytest_pveha.handles.cluster import GuestRow, RunningTask, Totem
 from pytest_pveha.handles.node import ClockOffset, Votes
 from pytest_pveha.observe.ceph_prediction import Prediction
@@ -197,12 +199,52 @@ def test_a_node_is_emptied_only_if_its_guests_fit_elsewhere_and_may_be_touched()
     assert objections(HEALTHY, emptied) == []
     full = replace(HEALTHY, free_memory={"n2": 5 * GIB, "n3": 2 * GIB})
     (told,) = objections(full, emptied)
-    assert Wanted("no-memory-left", "vm:102").among([told])
-    assert objections(replace(full, moving=frozenset({"vm:101"})), emptied) == []
-    (told,) = objections(replace(HEALTHY, candidates={"vm:102": frozenset({"n1"})}), emptied)
-    assert Wanted("no-node-allowed", "vm:102", {"survivors": ["n2", "n3"]}).among([told])
+    assert Wanted("no-memory-left", "vm:101").among([told])  # HA puts it on n3, which has fewer guests
+    assert objections(replace(full, moving=frozenset({"vm:102"})), emptied) == []
+    pinned = replace(HEALTHY, candidates={"vm:102": frozenset({"n1"})}, stay_down=frozenset({"vm:102"}))
+    assert codes(objections(pinned, emptied)) == ["ruled-out"]
     (told,) = objections(replace(HEALTHY, never_touch=frozenset({"vm:101", "vm:103"})), emptied)
     assert Wanted("never-touch", "vm:101").among([told])
+
+
+APART = {"apart": {"type": "resource-affinity", "affinity": "negative", "resources": "vm:101,vm:103,vm:104"}}
+KEPT_APART = replace(
+    HEALTHY,
+    guests={**HEALTHY.guests, "vm:104": guest("vm:104", "n3")},
+    moving=HEALTHY.moving | {"vm:104"},
+    rules=APART,
+)
+
+
+def test_a_guest_that_stays_down_protects_its_node_until_the_consent_names_it() -> None:
+    """The line in the remedy serves for every node."""
+    (told,) = objections(KEPT_APART, ONE)
+    assert Wanted("no-node-allowed", "vm:101", {"stay_down": ["vm:101", "vm:103", "vm:104"]}).among([told])
+    assert codes(objections(replace(KEPT_APART, stay_down=frozenset({"vm:103"})), ONE)) == ["no-node-allowed"]
+    accepted = replace(KEPT_APART, stay_down=frozenset({"vm:101", "vm:102", "vm:103"}))
+    assert objections(accepted, ONE) == []
+    assert left_down(accepted, ONE) == {"vm:101"}  # the others are still waited for
+
+
+@pytest.mark.parametrize(("policy", "found"), [("conditional", []), ("migrate", ["ruled-out"])])
+def test_a_shutdown_that_would_wait_for_a_guest_forever_is_ruled_out(policy: str, found: list[str]) -> None:
+    reboot = CleanReboot("n1", "boot id").reach
+    privileges = {**HEALTHY.privileges, "/nodes/n1": {"Sys.PowerMgmt": True}}
+    site = replace(KEPT_APART, stay_down=frozenset({"vm:101"}), shutdown_policy=policy, privileges=privileges)
+    assert (codes(objections(site, reboot)), objections(site, ONE)) == (found, [])
+
+
+def test_a_loss_that_takes_a_guest_beyond_its_suitable_nodes_is_ruled_out() -> None:
+    assert objections(replace(HEALTHY, safe={"vm:101": frozenset({"n1", "n2", "n3"})}), ONE) == []
+    with pytest.raises(RuledOut):
+        interlock(lambda reach: replace(HEALTHY, safe={"vm:101": frozenset({"n1", "n2"})}), ONE)
+
+
+def test_a_guest_that_cannot_start_protects_its_node_if_the_gate_did_not_judge_it() -> None:
+    """No consent accepts it, because it would end in state error."""
+    tied = replace(HEALTHY, configured={"vm:102": {"hostpci0": "3b:00.0"}}, stay_down=frozenset({"vm:102"}))
+    assert Wanted("guest-cannot-start", "vm:102").among(objections(tied, ONE))
+    assert objections(replace(tied, checked=frozenset({"vm:102"})), ONE) == []
 
 
 def test_with_sides_every_way_it_may_go_is_asked() -> None:

@@ -110,14 +110,15 @@ def _paused(draw: Draw) -> Case:
     return state, ONE, home == "n1" and status in ("paused", "unknown")
 
 
-def _memory(draw: Draw) -> Case:
+def _takeover(draw: Draw) -> Case:
+    """HA takes n2, whether or not n3 has more room."""
     size, left = draw(st.integers(1, 40)), draw(st.lists(st.integers(0, 40), min_size=2, max_size=2))
     state = replace(
         MINE,
         guests=table(guest("vm:101", size=size)),
         free_memory={"n1": 90 * GIB, "n2": left[0] * GIB, "n3": left[1] * GIB},
     )
-    return state, ONE, size > max(left)
+    return state, ONE, size > left[0]
 
 
 def _replicas(draw: Draw) -> Case:
@@ -311,7 +312,7 @@ def _in_sync(draw: Draw) -> Case:
 RULES: dict[str, Callable[[Draw], Case]] = {
     each.__name__.removeprefix("_"): each
     for each in (
-        _restorable, _copy_memory, _space, _hung, _never_touch, _bystanders, _unseen, _paused, _memory, _replicas,
+        _restorable, _copy_memory, _space, _hung, _never_touch, _bystanders, _unseen, _paused, _takeover, _replicas,
         _enough, _membership_time, _maintenance, _clean, _flags, _stoppable, _room, _mons, _sight, _way, _two_halves,
         _override, _config, _brief, _armed, _busy, _given_up, _clocks, _controller, _privileges, _watchdog, _unfit,
         _in_sync,

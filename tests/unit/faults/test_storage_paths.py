@@ -56,7 +56,7 @@ def san(lun: Lun | None, *others: Lun, uuid: str = "u1") -> San:
     """Return a node whose volume group is on that LUN, or on DRBD."""
     luns = (*filter(None, [lun]), *others)
     sessions = tuple(path.session for one in luns for path in one.paths if path.session)
-    return San(luns, sessions, (PhysicalVolume("san", uuid, "/dev/x", lun),))
+    return San(luns, sessions, (PhysicalVolume("san", uuid, "/dev/x" if lun else "/dev/drbd0", lun),))
 
 
 @pytest.fixture

@@ -82,6 +82,7 @@ class Cluster:
                 {"node": node} | {f"ring{link}_addr": f"{node}-{link}" for link in range(self.links)} for node in nodes
             ],
             "/storage": STORAGES,
+            **{f"/nodes/{node}/status": {"swap": {"total": 0}, "ksm": {"shared": 0}} for node in nodes},
             "/cluster/tasks": [start(100, 1)],
             **{f"/nodes/{vm.node}/qemu/{vmid}/config": {"scsi0": f"{vm.storage}:disk"} for vmid, vm in vms.items()},
             **self.replies,
@@ -111,17 +112,34 @@ def single_points(forecast: WhatIf) -> list[str]:
 
 
 def test_node_row_tells_the_fate_of_each_guest() -> None:
-    vms = [Vm("erp", "n2"), Vm("build", "n2", ha=False), Vm("big", "n2", gib=56), Vm("old", "n2", "lvm")]
+    vms = [Vm("erp", "n2"), Vm("build", "n2", ha=False), Vm("big", "n2", gib=72), Vm("old", "n2", "lvm")]
     forecast = what_if(Cluster(vms).site())
     assert row(forecast, "node", "n2").sentences == (
         "erp restarts on n1 in 2 min to 2 min 40 s, plus its boot.",
-        "big fits nowhere (needs 56 GiB).",
-        "old can't start where HA puts it (a disk is on the local storage lvm).",
+        "big doesn't fit where HA puts it (it needs 72.0 GiB; even with ballooning, KSM and swap, n3 has 64.0 GiB left "
+        "for it).",
+        "old can't start where HA puts it (scsi0 is on the local storage lvm).",
         "build stays down (not under HA).",
     )
     assert single_points(forecast) == ["n2", "0", "nas"]
     assert [storage.name for storage in forecast.topology.storages] == ["lvm", "nas", "zfs"]
     assert json.loads(json.dumps(forecast.to_json()))["rows"][1]["guests"][0]["nodes"] == ["n1"]
+
+
+def test_guest_that_overcommits_its_new_node_restarts_and_is_no_single_point() -> None:
+    lost = row(what_if(Cluster([Vm("big", "n2", gib=56)]).site()), "node", "n2")
+    assert ([(guest.fate, guest.overfills) for guest in lost.guests], lost.single_point) == (
+        [("restarts", "n1")],
+        False,
+    )
+
+
+def test_guest_whose_mapping_one_node_lacks_may_stay_down() -> None:
+    config = {"/nodes/n2/qemu/100/config": {"scsi0": "nas:disk", "usb0": "mapping=key"}}
+    for nodes, fate in (("n1 n2 n3", "restarts"), ("n2 n3", "may-stay-down"), ("n2", "cannot-start")):
+        mapping = {"/cluster/mapping/usb": [{"id": "key", "map": [f"node={node}" for node in nodes.split()]}]}
+        forecast = what_if(Cluster([Vm("a", "n2")], replies=config | mapping).site())
+        assert fates(row(forecast, "node", "n2")) == {"a": fate}
 
 
 def test_master_takes_longer_and_a_busy_target_needs_no_lock() -> None:
@@ -157,11 +175,12 @@ def test_measured_boot_decides_about_the_rto() -> None:
 
 
 def test_replicated_guest_loses_an_interval_and_needs_its_replica() -> None:
+    """HA would take n1 for db today, but no rule keeps it from n3."""
     jobs = [{"id": f"{vmid}-0", "guest": vmid, "target": "n1", "last_sync": EPOCH - 60} for vmid in (100, 101)]
     replies = {"/cluster/replication": jobs, "/nodes/n2/replication": jobs}
     site = Cluster([Vm("db", "n2", "zfs"), Vm("web", "n2", "zfs")], replies=replies).site(replication={"interval": 900})
     lost = row(what_if(site), "node", "n2")
-    assert [(guest.fate, guest.loses) for guest in lost.guests] == [("restarts", 900), ("cannot-start", None)]
+    assert [(guest.fate, guest.loses) for guest in lost.guests] == [("may-stay-down", 900), ("cannot-start", None)]
     assert "db loses up to 15 min of data (replication every 15 min)." in lost.sentences
 
 

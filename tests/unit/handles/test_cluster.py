@@ -128,7 +128,7 @@ def test_who_answers_and_who_is_in_maintenance() -> None:
         "quorum": {"node": "n1", "quorate": "1"},
         "manager_status": {
             "timestamp": 1795335000,
-            "node_status": {"n1": "online", "n2": "maintenance"},
+            "node_status": {"n1": "online", "n2": "maintenance", "n3": "online", "n4": "online"},
             "node_request": {"n3": {"maintenance": 1}},
         },
         "lrm_status": {"n4": {"mode": "maintenance", "state": "maintenance", "timestamp": 1}},

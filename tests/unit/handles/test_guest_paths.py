@@ -90,7 +90,6 @@ def test_settings_need_what_the_kernel_shows(config: dict[str, str], path: str) 
     [
         ({"serial0": "socket", "serial1": "/dev/ttyS0"}, ("serial1: /dev/ttyS0",)),
         ({"parallel0": "/dev/parport0"}, ("parallel0: /dev/parport0",)),
-        ({"dev0": "/dev/net/tun", "dev1": "path=/dev/ttyACM0,gid=20"}, ("dev1: path=/dev/ttyACM0",)),
         ({"args": "-device vfio-pci,host=3b:00.0 -device virtio-rng-pci"}, ("args: vfio-pci,host=3b:00.0",)),
     ],
 )
@@ -111,3 +110,10 @@ def test_data_on_the_nodes_own_disk(path: str, own: bool) -> None:
         "systemd-1 /mnt/nas autofs rw 0 0\n"
     )
     assert on_own_disk(fake_node(command=table), path, SOON) is own
+
+
+def test_a_containers_device_is_a_path_that_each_node_has_or_lacks() -> None:
+    found = hardware(
+        {"dev0": "/dev/net/tun", "dev1": "gid=20,path=/dev/ttyACM0", "dev2": "/dev/dri/renderD128,gid=104"}
+    )
+    assert (found.devices, [one.path for one in found.paths]) == ((), ["/dev/ttyACM0", "/dev/dri/renderD128"])

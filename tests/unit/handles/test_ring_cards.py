@@ -57,3 +57,21 @@ def test_a_bridge_over_a_single_card_is_named(links: list[dict[str, Any]], alone
     """Guests lose their network with that card."""
     node = fake_node(command=json.dumps(links))
     assert cards_alone(node, SOON) == alone
+
+
+@pytest.mark.parametrize("virtual", ["vxlan", "geneve", "gretap", "wireguard", "dummy", "tun", "veth", "yet-unknown"])
+def test_a_virtual_link_is_no_card(virtual: str) -> None:
+    node = fake_node(command=json.dumps([*BRIDGE, link("port", "10.0.1.1", master="vmbr0", **kind(virtual))]))
+    assert (cards_alone(node, SOON), only_card(node, ["10.0.0.1", "10.0.1.1"], SOON)) == ({}, "")
+
+
+def test_the_loopback_of_a_routed_mesh_is_no_card() -> None:
+    assert only_card(fake_node(command=json.dumps([link("lo", "10.0.0.1")])), ["10.0.0.1"], SOON) == ""
+
+
+@pytest.mark.parametrize("stacked", ["vlan", "macvlan"])
+def test_a_card_is_named_with_its_own_bridge_only(stacked: str) -> None:
+    """Not with the VNets on that bridge, which take no bond."""
+    vnet = [link("vnet", **kind("bridge")), link("vmbr0.7", "10.0.1.1", link="vmbr0", master="vnet", **kind(stacked))]
+    node = fake_node(command=json.dumps([*BRIDGE, link("eno1", master="vmbr0"), *vnet]))
+    assert (cards_alone(node, SOON), only_card(node, ["10.0.0.1", "10.0.1.1"], SOON)) == ({"vmbr0": "eno1"}, "eno1")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, cast
@@ -17,14 +18,17 @@ from pytest_pveha.faults.guest import GuestKilled
 from pytest_pveha.faults.maintenance import Maintenance
 from pytest_pveha.faults.network import LinkLoss, Partition, QdeviceLoss
 from pytest_pveha.faults.power import PowerCut
+from pytest_pveha.faults.storage import StorageCut
 from pytest_pveha.handles.monitoring import Alert, Monitoring
 from pytest_pveha.judge.verdict import Verdict, judge
 from pytest_pveha.observe.alerts import AlertListener
 from pytest_pveha.report.terminal import summary_lines
 from pytest_pveha.terms.alerts import DEVICE, TOPICS, Names
+from pytest_pveha.wire.alertmanager import alerts_in
 
 EPOCH = 1_800_000_000
 NAMES = {"pve1": ["pve1", "10.0.0.1"], "pve2": ["pve2"], "vm:101": ["qemu/101"], DEVICE: ["witness"]}
+NAMES |= {"vault": ["vault"], "nas": ["nas"]}
 POWER = PowerCut("pve1")
 LINK = LinkLoss("tag", ("pve1",), 0, ())
 VOTE = QdeviceLoss("tag", ("pve1", "pve2"), "witness", 5403)
@@ -254,3 +258,41 @@ def test_only_whole_names_that_one_part_has_are_found(text: str, named: list[str
 
 def test_each_topic_of_a_fault_has_words() -> None:
     assert {one.alert_topic for one in FAULTS.values()} == {"", *TOPICS}
+
+
+def labelled(name: str, summary: str = "", **labels: str) -> Listed:
+    """Return the alert that Alertmanager lists with these labels."""
+    row = {"labels": {"alertname": name, **labels}, "annotations": {"summary": summary}, "status": {}}
+    (alert,) = alerts_in(json.dumps([row | {"startsAt": "2026-01-01T00:00:00Z"}]).encode())
+    return Listed(alert.text)
+
+
+CUT = StorageCut("tag", ("pve1",), "vault", (), (), 600, 900, None)
+
+
+@pytest.mark.parametrize(
+    ("broken", "alert", "named", "expected"),
+    [
+        (CUT, labelled("StorageDown", id="storage/pve1/vault", instance="pve2:9221"), False, ACCEPTED),
+        (CUT, labelled("MultipathDegraded", instance="pve1"), False, ACCEPTED),
+        (CUT, labelled("LittleSpaceLeft", id="storage/pve1/local"), False, UNCLEAR),
+        (CUT, labelled("StorageAlmostFull", id="storage/pve1/vault"), False, UNCLEAR),
+        (CUT, labelled("StorageDown", id="storage/pve1/local"), True, UNCLEAR),
+        (CUT, labelled("StorageDown", storage="iso", instance="pve1"), False, UNCLEAR),
+        (CUT, labelled("NfsStale", "nas hangs on pve1"), False, UNCLEAR),
+        (POWER, labelled("NodeFilesystemAlmostOutOfSpace", instance="pve1"), False, UNCLEAR),
+        (POWER, labelled("NodeFilesystemAlmostOutOfSpace", instance="pve2"), False, NONE),
+        (POWER, labelled("CapacityLow", instance="pve1"), True, ACCEPTED),
+        (POWER, labelled("Degraded", "by pve2:9221", id="cluster/prod", instance="pve2:9221"), True, ACCEPTED),
+        (POWER, labelled("Degraded", id="cluster/prod", instance="pve1:9221"), False, UNCLEAR),
+        (POWER, labelled("TooFewNodesOnline", instance="pve2:9221"), True, ACCEPTED),
+        (POWER, labelled("TooFewNodesOnline", instance="pve2:9221"), False, UNCLEAR),
+        (POWER, labelled("ClusterNodeDown", instance="pve2"), True, NONE),
+        (POWER, labelled("NodeDown", id="node/pve1", instance="pve2:9221"), False, ACCEPTED),
+        (POWER, labelled("NodeDown", id="node/pve2", instance="pve1:9221"), True, NONE),
+    ],
+)
+def test_an_alert_counts_by_its_subject(broken: Fault, alert: Listed, named: bool, expected: tuple[str, str]) -> None:
+    """Not by the node that its exporter asked, nor by a word in its labels. ``named``: ``alerts.expect`` has it."""
+    expect = {broken.kind: [alert.alert.name]} if named else {}
+    assert result(judged(alert, broken=broken, expect=expect)) == expected

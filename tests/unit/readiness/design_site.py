@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from fake_site import SOON, fake, fake_api, fake_node, fake_observer, printed, reply, state
+from fake_site import EPOCH, SOON, fake, fake_api, fake_node, fake_observer, printed, reply, state
 
 from pytest_pveha.handles.layout import Layout
 from pytest_pveha.handles.node import Node
@@ -35,13 +35,22 @@ class DesignSite:
         self.outputs = {f"n{number}": dict[str, str]() for number in range(1, count + 1)}
         self.layout = Layout()
         self.asked: list[str] = []
+        self._services: dict[str, dict[str, str]] = {}
         self.replies: dict[str, Any] = {
             "/cluster/resources": [
                 {"type": "node", "node": name, "status": "online", "maxmem": 64 * GIB, "mem": 2 * GIB}
                 for name in self.outputs
             ],
             "/cluster/config/nodes": [{"node": name, "quorum_votes": "1"} for name in self.outputs],
-            "/cluster/status": [{"type": "node", "name": name, "ip": f"192.0.2.{name[1]}"} for name in self.outputs],
+            "/cluster/status": [
+                {"type": "cluster", "name": "prod", "quorate": 1},
+                *({"type": "node", "name": name, "ip": f"192.0.2.{name[1]}", "online": 1} for name in self.outputs),
+            ],
+            "/cluster/ha/status/current": [{"type": "fencing"}],
+            "/cluster/ha/status/manager_status": {
+                "manager_status": {"master_node": "n1", "timestamp": EPOCH, "service_status": self._services},
+                "quorum": {"quorate": "1"},
+            },
             **{path: [] for path in ("/cluster/ha/rules", "/cluster/ha/groups", "/cluster/ha/resources", "/storage")},
             **{path: {} for path in ("/cluster/options", "/cluster/config/totem")},
             **{f"/nodes/{name}/status": {"swap": {"total": 0}, "ksm": {"shared": 0}} for name in self.outputs},
@@ -55,6 +64,8 @@ class DesignSite:
         self.replies[f"/nodes/{node}/{kind}/{number}/config"] = config
         if ha:
             self.replies["/cluster/ha/resources"].append({"sid": sid, "state": ha})
+        if ha not in ("", "ignored"):
+            self._services[sid] = {"state": ha, "node": node}
         return row
 
     def bind(self, sid: str, nodes: str, **more: str) -> None:

@@ -26,10 +26,10 @@ def test_each_guest_that_fits_nowhere_fails() -> None:
     assert [one.fields["node"] for one in site.findings(capacity)] == ["n1", "n2", "n3"]
 
 
-def test_a_site_with_room_is_asked_nothing_about_single_guests_or_nodes() -> None:
+def test_a_site_with_room_is_asked_nothing_about_swap() -> None:
     site = one_on_each(24)
     assert site.found(capacity) == []
-    assert not [path for path in site.asked if path.startswith("/nodes")]
+    assert not [path for path in site.asked if path.endswith("/status") and path.startswith("/nodes")]
 
 
 @pytest.mark.parametrize(
@@ -55,11 +55,18 @@ def test_ksm_and_swap_count_as_room(part: str, key: str, gib: int) -> None:
     assert site.found(capacity) == WARNS
 
 
-def test_containers_only_warn() -> None:
-    assert {found[:2] for found in one_on_each(48, "ct").found(capacity)} == {("capacity-tight", "warning")}
+@pytest.mark.parametrize(("used", "code"), [(0, "capacity-tight"), (12, "capacity-tight"), (40, "capacity")])
+def test_a_container_needs_what_it_uses_and_its_limit_only_warns(used: int, code: str) -> None:
+    assert {found[0] for found in one_on_each(48, "ct", used).found(capacity)} == {code}
 
 
-def test_what_the_interlock_would_refuse_warns() -> None:
+def test_a_vm_that_is_larger_than_its_new_node_fails_however_little_it_uses() -> None:
+    site = DesignSite(2)
+    site.guest("vm:101", "n1", 96)["mem"] = GIB
+    assert site.found(capacity) == FAILS[:1]
+
+
+def test_too_little_free_memory_warns() -> None:
     """The nodes use much memory for something else, such as ZFS's cache."""
     site = one_on_each(16)
     for row in site.replies["/cluster/resources"][:3]:
@@ -67,7 +74,7 @@ def test_what_the_interlock_would_refuse_warns() -> None:
     assert site.found(capacity) == WARNS
 
 
-@pytest.mark.parametrize("ha", ["", "ignored", "stopped"])
+@pytest.mark.parametrize("ha", ["", "ignored"])
 def test_a_guest_that_ha_does_not_restart_needs_no_room_but_takes_some(ha: str) -> None:
     site = DesignSite(2)
     site.guest("vm:101", "n1", 48, ha=ha)
@@ -82,7 +89,9 @@ def test_a_stopped_guest_takes_no_room() -> None:
     assert site.found(capacity) == []
 
 
-@pytest.mark.parametrize(("nodes", "found"), [("n1,n2", FAILS[:1]), ("n1,n3", []), ("n1", [])])
+@pytest.mark.parametrize(
+    ("nodes", "found"), [("n1,n2", FAILS[:1]), ("n1,n3", []), ("n1", [("no-failover", "warning", "vm:101")])]
+)
 def test_only_nodes_that_the_rules_allow_count(nodes: str, found: object) -> None:
     site = DesignSite()
     site.guest("vm:101", "n1", 48)

@@ -46,9 +46,9 @@ def asked(config: dict[str, str], *jobs: Job, strict: str = "") -> tuple[str, st
     [
         ("vault:vm-101-cloudinit,media=cdrom", "yes", ""),
         ("local-lvm:vm-101-cloudinit,media=cdrom,size=4M", "yes", ""),
-        ("local-zfs:vm-101-cloudinit,media=cdrom", "no", "local-zfs, which n2, where HA may start it, doesn't have"),
-        ("local-lvm:vm-101-disk-1,size=4M", "no", "ide2 is on local-lvm, which is local to each node"),
-        ("local-lvm:iso/cloudinit.iso,media=cdrom", "no", "ide2 holds an image on local-lvm"),
+        ("local-zfs:vm-101-cloudinit,media=cdrom", "no", "local-zfs, which n2 doesn't have"),
+        ("local-lvm:vm-101-disk-1,size=4M", "no", "ide2 is on the local storage local-lvm"),
+        ("local-lvm:iso/cloudinit.iso,media=cdrom", "no", "ide2 holds an image on the local storage local-lvm"),
     ],
 )
 def test_what_is_made_anew_at_each_start_need_not_be_there(drive: str, verdict: str, saw: str) -> None:
@@ -138,5 +138,5 @@ def test_a_replica_lies_wherever_ha_may_start_its_guest() -> None:
     assert asked(REPLICATED, job("n3")) == ("no", bare)
     assert asked(REPLICATED, job("n2", disabled=True)) == (
         "no",
-        "scsi0 is on a local storage, and no job replicates it",
+        "scsi0 is on the local storage local-zfs, and has no replica",
     )

@@ -30,7 +30,7 @@ from pytest_pveha.run.plan import (
     refusals,
 )
 from pytest_pveha.scenario.destructive_marker import Declared
-from pytest_pveha.scenario.roles import Cast, cast, cast_side, leaders
+from pytest_pveha.scenario.roles import Cast, Fit, Fits, cast, cast_side, leaders, possible
 
 NOON = datetime(2026, 3, 1, 22, 0, tzinfo=UTC)
 FULL = CONSENT.replace("ticket:", f"node_digest: {node_digest(['pve1', 'pve2'])}\n  ticket:")
@@ -78,30 +78,81 @@ def test_the_fullest_node_runs_most_services() -> None:
     assert cast_side("fullest", ("n1", "n2"), "n1", {"n2": 1}) == ("n2",)
 
 
+THREE = ("n1", "n2", "n3")
+
+
+def fitting(**fits: Fit) -> Fits:
+    """These nodes suit a test so, and the others well."""
+    return lambda node: fits.get(node, Fit.GOOD)
+
+
 @pytest.mark.parametrize(
-    ("role", "busy", "to"),
+    ("role", "fit", "to"),
     [
-        ("crm-master", {"n1": 1}, ()),
-        ("crm-master", {"n2": 1, "n3": 2}, ("n2", "n3")),
-        ("crm-master", {}, ()),
-        ("other-1", {"n1": 1, "?": 1}, ("n2", "n3")),
-        ("other-1", {"n1": 1, "n2": 1}, ()),
-        ("other-2", {"n1": 1}, ()),
+        ("crm-master", fitting(n2=Fit.LACKING), ()),
+        ("crm-master", fitting(n1=Fit.LACKING), ("n2", "n3")),
+        ("crm-master", fitting(n1=Fit.BARRED, n2=Fit.UNSAFE), ("n3",)),
+        ("crm-master", lambda node: Fit.LACKING, ()),
+        ("crm-master", lambda node: Fit.UNSAFE, ()),
+        ("other-1", fitting(n2=Fit.LACKING, n3=Fit.UNSAFE), ("n2", "n3")),
+        ("other-1", fitting(n2=Fit.LACKING), ()),
+        ("other-2", fitting(n2=Fit.LACKING, n3=Fit.LACKING), ()),
     ],
 )
-def test_who_must_lead_for_a_role_to_have_guests(role: str, busy: dict[str, int], to: tuple[str, ...]) -> None:
-    """The master is n1. Where no node has guests, or one has them that plays the role, it stays."""
-    assert leaders(role, ("n1", "n2", "n3"), "n1", busy) == to
-    assert leaders(role, ("n1", "n2", "n3"), "n9", busy) == ()
+def test_who_must_lead_for_the_best_node_to_play_a_role(role: str, fit: Fits, to: tuple[str, ...]) -> None:
+    """The master is n1. It stays if that gives the role to no better node."""
+    assert leaders(role, THREE, "n1", {}, fit=fit) == to
+    assert leaders(role, THREE, "n9", {}, fit=fit) == ()
+
+
+@pytest.mark.parametrize("worse", [fit for fit in Fit if fit is not Fit.GOOD])
+def test_a_role_goes_to_the_node_that_suits_best(worse: Fit) -> None:
+    """The other one is left for ``other-2``, which says why it doesn't suit."""
+    fit, chosen = fitting(n2=worse), Cast()
+    assert cast("other-1", THREE, "n1", {"n2": 9}, fit=fit) == "n3"
+    assert cast("fullest", THREE, "n1", {"n2": 9, "n3": 1}, fit=fit) == ("n2" if worse.suits else "n3")
+    chosen.note("test", [], ["n3"])
+    assert cast("other-2", THREE, "n1", {"n2": 9}, chosen.hits("test", []), fit) == "n2"
+
+
+def test_no_node_is_asked_after_one_that_suits() -> None:
+    asked: list[str] = []
+
+    def fit(node: str) -> Fit:
+        asked.append(node)
+        return Fit.GOOD
+
+    assert leaders("other-1", THREE, "n1", {}, fit=fit) == ()
+    assert cast("other-1", THREE, "n1", {}, fit=fit) == "n2"
+    assert set(asked) == {"n2"}
+
+
+@pytest.mark.parametrize(
+    ("role", "hands_over", "nodes"),
+    [
+        ("other-1", True, ["n1"]),
+        ("other-1", False, ["n1", "n2"]),
+        ("other-2", True, ["n1", "n2"]),
+        ("other-3", True, ["n3"]),
+        ("crm-master", True, ["n1"]),
+        ("crm-master", False, ["n1", "n2", "n3"]),
+        ("others-2", True, ["n1", "n2", "n3"]),
+    ],
+)
+def test_who_may_play_a_role_under_an_unknown_master(role: str, hands_over: bool, nodes: list[str]) -> None:
+    assert possible(role, THREE, fitting(n2=Fit.UNSAFE, n3=Fit.LACKING), hands_over=hands_over) == nodes
 
 
 def test_a_plan_foresees_another_master(tmp_path: Path) -> None:
-    """Where the test may make one the node with guests is hit, and else the one that leads now."""
-    site = site_of(tmp_path, REAL)
+    """Where the test may make one the node that suits is hit, and else the one that leads now."""
+    site = site_of(
+        tmp_path, REAL.replace("faults: [", "faults: [process, ").replace("targets: [pve2", "targets: [pve1, pve2")
+    )
     may = replace(POWER, may=("service-stopped",))
-    assert hit(plan(site, scene(), "all", [replace(MASTER, declared=may)])) == ["pve2"]
-    assert hit(plan(site, scene(busy="pve1"), "all", [replace(OTHER, declared=may)])) == ["pve1"]
-    assert hit(plan(site, scene(), "all", [MASTER])) == ["pve1"]
+    master, other = replace(MASTER, fit=fitting(pve1=Fit.LACKING)), replace(OTHER, fit=fitting(pve2=Fit.LACKING))
+    assert hit(plan(site, scene(), "all", [replace(master, declared=may)])) == ["pve2"]
+    assert hit(plan(site, scene(), "all", [replace(other, declared=may)])) == ["pve1"]
+    assert hit(plan(site, scene(), "all", [master])) == ["pve1"]
 
 
 def test_once_the_master_is_lost_nobody_knows_who_is_next(tmp_path: Path) -> None:

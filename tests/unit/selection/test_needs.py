@@ -15,7 +15,11 @@ def inventory(nodes: int, algorithm: str | None) -> InventoryFile:
     """So many nodes, and a quorum device of that algorithm."""
     device = None if algorithm is None else SimpleNamespace(algorithm=algorithm)
     model = SimpleNamespace(
-        nodes=dict.fromkeys(range(nodes)), quorum_device=device, simulator=None, cluster=SimpleNamespace(proxmox=True)
+        nodes=dict.fromkeys(range(nodes)),
+        quorum_device=device,
+        simulator=None,
+        ha_guests=("vm:101",),
+        cluster=SimpleNamespace(proxmox=True),
     )
     return cast("InventoryFile", SimpleNamespace(model=model))
 

@@ -20,6 +20,9 @@ TIERS = {"vm:101": "gold", "vm:102": "gold", "ct:103": "gold", "vm:104": "silver
 GUESTS = [Guest.model_validate({"id": guest, "tier": tier}) for guest, tier in TIERS.items()]
 
 
+VMS = [guest.model_copy(update={"id": guest.id.replace("ct", "vm")}) for guest in GUESTS]
+
+
 def taken(*runs: tuple[str, str], typed: str = "") -> list[str]:
     """The guests after these runs, each with the guest that it tried and that test's verdict."""
     entries = []
@@ -27,13 +30,13 @@ def taken(*runs: tuple[str, str], typed: str = "") -> list[str]:
         past = Past("r", f"2026-01-{day:02}", "rejected" if verdict == "rejected" else "accepted", {}, False)
         tried = (f"{TEST}[{guest}]",)
         entries.append(Entry("", "", "", True, past, "", 0, 0, (), {}, tried * (verdict == "accepted"), tried=tried))
-    return guests_in_turn(GUESTS, TEST, History(entries=tuple(entries)), typed)
+    return guests_in_turn(VMS, TEST, History(entries=tuple(entries)), typed)
 
 
 def test_the_guests_of_a_tier_take_turns() -> None:
     assert taken() == ["vm:101", "vm:104"]
     assert taken(("vm:101", "accepted")) == ["vm:102", "vm:104"]
-    assert taken(("vm:102", "accepted"), ("vm:101", "accepted"), ("ct:103", "accepted")) == ["vm:102", "vm:104"]
+    assert taken(("vm:102", "accepted"), ("vm:101", "accepted"), ("vm:103", "accepted")) == ["vm:102", "vm:104"]
 
 
 def test_a_guest_that_failed_keeps_its_turn() -> None:
@@ -46,6 +49,15 @@ def test_a_guest_that_the_test_does_not_apply_to_blocks_no_other() -> None:
 
 def test_a_guest_on_the_command_line_is_taken_out_of_turn() -> None:
     assert taken(("vm:101", "accepted"), typed="test_killed[vm:101]") == ["vm:101", "vm:102", "vm:104"]
+
+
+def test_a_container_has_a_test_beside_a_vm_of_its_tier() -> None:
+    assert guests_in_turn(GUESTS, TEST, History()) == ["vm:101", "ct:103", "vm:104"]
+
+
+def test_the_turn_goes_to_guests_that_suit() -> None:
+    """A tier without any keeps its test, which says why."""
+    assert guests_in_turn(GUESTS, TEST, History(), suits=lambda sid: sid == "vm:102") == ["vm:102", "vm:104"]
 
 
 def restored(*runs: tuple[str, float]) -> History:
@@ -64,12 +76,14 @@ def restored(*runs: tuple[str, float]) -> History:
     )
 
 
-def in_budget(budget: str | None, history: History, waived: str = "", **backup: Any) -> list[str] | None:
+def in_budget(
+    budget: str | None, history: History, waived: str = "", unsuited: str = "", **backup: Any
+) -> list[str] | None:
     restore = {"ids": (9000, 9009), "storage": "local"} | ({"budget": budget} if budget else {})
     waiver = Waiver.model_validate({"test": f"{TEST}[{waived}]", "reason": "x", "owner": "x", "expires": "2999-01-01"})
     block = Backup.model_validate({"storage": "pbs1", "restore": restore, **backup})
     fields: dict[str, Any] = {"guests": GUESTS, "backup": block, "waivers": [waiver]}
-    return restores_in_turn(Inventory.model_construct(**fields), TEST, history)
+    return restores_in_turn(Inventory.model_construct(**fields), TEST, history, suits=lambda sid: sid != unsuited)
 
 
 def test_restores_fill_their_budget_with_the_oldest_proofs() -> None:
@@ -92,6 +106,7 @@ def test_a_guest_that_is_larger_than_the_budget_gets_its_turn() -> None:
 
 def test_guests_without_a_restore_test_take_no_budget() -> None:
     assert in_budget("3 min", History(), waived="vm:101") == ["vm:101", "vm:102"]
+    assert in_budget("3 min", History(), unsuited="vm:101") == ["vm:102"]
     assert in_budget("3 min", History(), tiers=("silver",)) == ["vm:104"]
 
 

@@ -57,7 +57,7 @@ def test_another_projects_fixture_of_the_same_name_is_not_ours() -> None:
     assert suite_test(item("pytest_pveha.hooks.released_fixtures")) is not None
 
 
-def test_a_victim_that_must_run_guests_may_need_another_master() -> None:
+def test_a_role_may_need_another_master() -> None:
     """The test then may stop a CRM, too, if the consent covers that."""
     declared = known(item(destructive={"breaks": "power-cut"})).declared
     assert declared is not None

@@ -42,13 +42,14 @@ class RestoreSurvey(Survey):
         if site.backups is None:
             return RestoreSource(None, None, None, None)
         room = site.backups.room(copy.storage, copy.node, self.deadline())
-        backups = site.backups.of(copy.sid, copy.node, self.deadline())
+        storage = site.storages.backups(copy.volume.partition(":")[0])
+        backups = storage.of(copy.sid, copy.node, self.deadline())
         backup = next((backup for backup in backups if backup.volume == copy.volume), None)
         key: bool | None = True
         if backup is not None and backup.key:
             key = None
             with suppress(SiteError):
-                key = site.backups.key_on(site.nodes[copy.node], self.deadline())
+                key = storage.key_on(site.nodes[copy.node], self.deadline())
         return RestoreSource(
             backup.verification if backup is not None else None,
             key,

@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from functools import cached_property
 
+from pytest_pveha.failover.model import Loss, Outcome, failover
+from pytest_pveha.failover.placement import NOWHERE, places
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.objections.codes import Cause, Objections, objection
 from pytest_pveha.faults.safety.objections.survey import Survey
-from pytest_pveha.faults.safety.objections.words import gib
 from pytest_pveha.handles import replication
 from pytest_pveha.handles.access import HOW
-from pytest_pveha.handles.capacity import MEMORY_SHARE, unplaced
 from pytest_pveha.handles.cluster import GuestRow
 from pytest_pveha.handles.node import PROCESSES
+from pytest_pveha.observe.cluster_state import ClusterState
 from pytest_pveha.terms.finding import Finding, literal
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.left_out import RULED_OUT
 
 
 class GuestSurvey(Survey):
@@ -47,14 +50,56 @@ class GuestSurvey(Survey):
         return self.ha_rules.recovered()
 
     @cached_property
-    def candidates(self) -> Mapping[str, frozenset[str]]:
-        """The only nodes on which a service may run, where a rule says so."""
-        return self.ha_rules.candidates()
+    def stay_down(self) -> frozenset[str]:
+        """Guests that may stay down until their node is back."""
+        return self.terms.stay_down
 
     @cached_property
-    def unplaceable(self) -> Mapping[str, str]:
-        """The services under an HA rule that we don't understand, each with the reason."""
-        return self.ha_rules.untold()
+    def checked(self) -> frozenset[str]:
+        """The guests whose disks and devices the gate judges, at the site's levels."""
+        return frozenset(self.site.guests.sids)
+
+    @cached_property
+    def safe(self) -> Mapping[str, frozenset[str]]:
+        """Guest → the only nodes on which the gate found it to work."""
+        return self.terms.safe
+
+    @cached_property
+    def shutdown_policy(self) -> str:
+        return self.site.cluster.ha_options(self.deadline())["shutdown_policy"]
+
+    @cached_property
+    def cluster_state(self) -> ClusterState:
+        return ClusterState(self.site)
+
+    def outcomes(self, reach: Reach) -> Mapping[str, Outcome]:
+        """Return what becomes of the guests of the nodes that are lost or emptied."""
+        loss = Loss(reach.nodes, reach.guests.emptied, reach.guests.moved_by_operator)
+        # without quorum nothing is taken over; each node starts its own guests again
+        if reach.quorum.intended or not self.proxmox or not loss.nodes | loss.emptied:
+            return {}
+        if loss not in self._outcomes:
+            self._outcomes[loss] = self._failover(loss)
+        return self._outcomes[loss]
+
+    @cached_property
+    def _outcomes(self) -> dict[Loss, Mapping[str, Outcome]]:
+        return {}
+
+    def _failover(self, loss: Loss) -> Mapping[str, Outcome]:
+        cluster = self.cluster_state
+        cluster.read_hardware(cluster.ha.recovered_from(loss.nodes))
+        return failover(replace(cluster.state, replicas=lambda sid: self.replicas.get(sid, ())), loss)
+
+    def without_failover(self) -> set[str]:
+        """Return the guests for which HA may find no node if only their own fails."""
+        cluster = self.cluster_state
+        return {
+            sid
+            for node in cluster.online
+            for sid, place in places(cluster.ha, [node]).items()
+            if NOWHERE in place.nodes
+        } & self.moving
 
     @cached_property
     def replicas(self) -> Mapping[str, frozenset[str]]:
@@ -116,37 +161,62 @@ RULE_UNKNOWN = objection(
 )
 NO_NODE = objection(
     "no-node-allowed",
-    "HA's rules allow {subject} on none of the nodes that are left without {node} ({survivors})",
-    "Allow another node; `ha-manager rules config` (PVE 8: `ha-manager groupconfig`) shows the rule",
+    "{subject} would stay down until {node} is back, because HA's rules leave it no other node",
+    "If that is intended, write `stay_down: [{stay_down}]` into the inventory's block consent. If not, allow another "
+    "node (`ha-manager rules config`; PVE 8: `ha-manager groupconfig`)",
+    Cause.RUN,
 )
 NO_MEMORY = objection(
     "no-memory-left",
-    "no node has enough free memory to take over {subject} of {node}",
+    "{subject} of {node} doesn't fit into the memory of the node on which HA would start it",
     "Stop or shrink guests, or add memory",
+)
+CANNOT_START = objection(
+    "guest-cannot-start",
+    "HA may move {subject} of {node} to a node on which it can't start",
+    "Move its disks to shared storage, or keep it on suitable nodes with a strict HA rule",
 )
 
 
-def memory(survey: GuestSurvey, reach: Reach) -> Objections:
-    """Place the guests that HA moves, the largest first, each on the node with most room. All must find a place."""
-    if reach.quorum.intended:
-        return  # without quorum nothing is taken over; each node starts its own again
-    room = {
-        node: survey.free_memory.get(node, 0) for node in sorted(survey.online - reach.nodes - reach.guests.emptied)
+def takeover(survey: GuestSurvey, reach: Reach) -> Objections:
+    """Each HA guest must start elsewhere. The consent can only accept one that waits for its node: any other would end
+    in state ``error``, or take the memory of others."""
+    outcomes = survey.outcomes(reach)
+    untold = survey.ha_rules.untold() if outcomes and not reach.guests.moved_by_operator else {}
+    waiting = {sid for sid, one in outcomes.items() if one.fate == "no-node"}
+    for sid, one in sorted(outcomes.items()):
+        if sid in untold and one.fate != "not-recovered":
+            yield RULE_UNKNOWN(sid, untold[sid])
+        elif sid in waiting and (one.home not in reach.nodes or _waits_for_guests(survey, reach)):
+            yield RULED_OUT(why=f"{one.home} can't be emptied, because HA's rules leave {sid} no other node")
+        elif sid in waiting and sid not in survey.stay_down:
+            accepting = sorted(survey.stay_down | waiting | survey.without_failover())
+            yield NO_NODE(sid, node=one.home, stay_down=accepting)
+        elif unsafe := sorted({*one.options} - survey.safe.get(sid, {*one.options})):
+            yield RULED_OUT(why=f"{sid} is only built for one failure, and may not work on {', '.join(unsafe)}")
+        elif one.fate == "no-memory":
+            yield NO_MEMORY(sid, one.why, node=one.home)
+        elif one.fate == "cannot-start" and sid not in survey.checked and not _bare(survey, one):
+            yield CANNOT_START(sid, one.why, node=one.home)
+
+
+def _waits_for_guests(survey: GuestSurvey, reach: Reach) -> bool:
+    """Return whether the fault is a shutdown that never ends while the node has an HA guest.
+
+    Source: pve-ha-manager 5.2, LRM.pm, shutdown_request and work.
+    """
+    is_shutdown = any(privilege == "Sys.PowerMgmt" for _, privilege in reach.act.privileges)
+    return is_shutdown and survey.shutdown_policy == "migrate"
+
+
+def left_down(survey: GuestSurvey, reach: Reach) -> frozenset[str]:
+    """Return the guests that stay down with the consent's leave, so that nobody waits for them."""
+    if reach.act.undone_by or not survey.stay_down:
+        return frozenset()
+    sides = [replace(reach, nodes=nodes) for nodes in reach.sides] or [reach]
+    return survey.stay_down & {
+        sid for one in sides for sid, its in survey.outcomes(one).items() if its.fate == "no-node"
     }
-    fallen = [guest for guest in hit(survey.guests, reach) if guest.sid in survey.moving]
-    moving = {guest.sid: guest for guest in (*fallen, *evacuated(survey, reach))}
-    by_rules = not reach.guests.moved_by_operator
-    untold = sorted(moving.keys() & survey.unplaceable.keys()) if by_rules else []
-    yield from (RULE_UNKNOWN(sid, survey.unplaceable[sid]) for sid in untold)
-    sizes = {sid: guest.memory for sid, guest in moving.items() if sid not in untold}
-    for over in unplaced(sizes, room, survey.candidates if by_rules else None):
-        home = moving[over.sid].node
-        if not over.left:
-            yield NO_NODE(over.sid, node=home, survivors=list(room))
-            continue
-        left = ", ".join(f"{node} {gib(size)}" for node, size in over.left.items())
-        figures = f"it needs {gib(over.size)}; left of {MEMORY_SHARE:.0%} of each node's memory: {left}"
-        yield NO_MEMORY(over.sid, figures, node=home, needs=over.size, free=max(over.left.values()))
 
 
 NO_REPLICA = objection(
@@ -157,18 +227,15 @@ NO_REPLICA = objection(
 
 
 def replicas(survey: GuestSurvey, reach: Reach) -> Objections:
-    """HA starts a guest where its rules allow it, with or without a replica (pve-ha-manager 5.2, Manager.pm). A guest
-    whose configuration is on a node without its disks can only be moved away by an operator."""
-    if reach.quorum.intended or reach.guests.moved_by_operator:
-        return
-    for guest in hit(survey.guests, reach):
-        if guest.node not in reach.nodes or guest.sid not in survey.moving & survey.replicas.keys():
-            continue
-        if guest.sid in survey.unplaceable:
-            continue  # ``memory`` objects to that
-        open_to = survey.online - reach.nodes - reach.guests.emptied
-        if bare := (open_to & survey.candidates.get(guest.sid, open_to)) - survey.replicas[guest.sid]:
-            yield NO_REPLICA(guest.sid, node=guest.node, targets=sorted(bare))
+    """A guest whose configuration is on a node without its disks can only be moved away by an operator."""
+    for sid, one in sorted(survey.outcomes(reach).items()):
+        if one.fate == "cannot-start" and (bare := _bare(survey, one)) and sid not in survey.ha_rules.untold():
+            yield NO_REPLICA(sid, node=one.home, targets=bare)
+
+
+def _bare(survey: GuestSurvey, outcome: Outcome) -> list[str]:
+    """Return the nodes without a replica on which HA may start a replicated guest."""
+    return [node for node in outcome.options if node not in survey.replicas.get(outcome.sid, outcome.options)]
 
 
 PROTECTED = objection(

@@ -136,8 +136,9 @@ def busy(survey: ManagerSurvey, reach: Reach) -> Objections:
         if guest.lock in IDLE_LOCKS:
             continue
         number = GuestId.of(sid).number
-        # a backup of several guests names none
-        if any(task.id == number or (not task.id and task in tasks) for task in survey.tasks):
+        # a backup of several guests names none, and a clone only its original
+        cloned = guest.lock in ("clone", "create") and any(task.type.endswith("clone") for task in tasks)
+        if cloned or any(task.id == number or (not task.id and task in tasks) for task in survey.tasks):
             yield LOCKED(sid, lock=guest.lock)
         elif {sid, guest.node} & touched(survey, reach) or sid in reach.guests.hung:
             tool = "qm" if GuestId.of(sid).is_vm else "pct"

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TypeVar
 
 from pytest_pveha.clock import READ, Deadline
 from pytest_pveha.errors import SiteError
+from pytest_pveha.failover import memory
 from pytest_pveha.faults.fault import Reach
-from pytest_pveha.handles import capacity
 from pytest_pveha.handles.cluster import GuestRow, Membership, Rules
 from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.node import ADDRESSES, PROCESSES, VOTES, WAY, Node
@@ -36,6 +36,10 @@ class Terms:
     """The quorum device's algorithm; None: there is no device in scope."""
     unfit: tuple[Finding, ...] = ()
     """What the gate found about single guests and nodes. No fault may take these down or move them."""
+    stay_down: frozenset[str] = frozenset()
+    """Guests that may stay down until their node is back."""
+    safe: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    """Guest → the only nodes on which the gate found it to work, if a second failure could take it to others."""
 
 
 class Survey:
@@ -82,7 +86,7 @@ class Survey:
     @cached_property
     def free_memory(self) -> Mapping[str, int]:
         """Bytes that each node could still give to guests."""
-        return capacity.free_memory(self.site.cluster.memory(self.deadline())) if self.proxmox else {}
+        return memory.free_memory(self.site.cluster.memory(self.deadline())) if self.proxmox else {}
 
     def members(self) -> list[Node]:
         """Return the nodes that are members."""

@@ -12,6 +12,7 @@ from pytest_pveha.sim.servers.commands.registry import command
 from pytest_pveha.sim.servers.facts import Facts
 from pytest_pveha.sim.servers.luns import READS, Disk, Lun, luns, storage_at
 from pytest_pveha.sim.servers.shell import Invocation, Result
+from pytest_pveha.sim.spec import StorageSpec
 from pytest_pveha.sim.world.sans import POLLING
 
 _SYSTEM = (
@@ -30,22 +31,33 @@ def _lsblk(call: Invocation) -> Result:
         for disk in lun.disks:
             out += f"/dev/{disk.name} {disk.name}  disk 0x{lun.wwid[1:]} {'iscsi' if disk.portal else 'fc'} \n"
             out += f"/dev/mapper/{lun.wwid} {lun.device} {disk.name} mpath   \n" if lun.device else ""
-        if lun.storage.san is not None:
+        if _under_lvm(lun):
             volume, below = f"{lun.storage.name.replace('-', '--')}-vm--101--disk--0", lun.device or lun.disks[0].name
             out += f"/dev/mapper/{volume} dm-{100 + lun.disks[0].number} {below} lvm   \n"
+    out += "".join(f"/dev/{disk} {disk}  disk  nvme \n" for disk in _namespaces(call.facts))
     return Result(out=out)
+
+
+def _under_lvm(lun: Lun) -> bool:
+    return lun.storage.san is not None and not lun.storage.spec.plugin
+
+
+def _namespaces(facts: Facts) -> dict[str, StorageSpec]:
+    """Return the storages on NVMe, by their disks."""
+    return {f"nvme{at}n1": one.spec for at, one in enumerate(facts.world.storages) if one.spec.nvme}
 
 
 @command("pvs")
 def _pvs(call: Invocation) -> Result:
     """Print group, UUID and device of each physical volume. It reads them, so it waits for a silent SAN."""
     facts = call.facts
-    shared = [lun for lun in luns(facts) if lun.storage.san is not None]
+    shared = [lun for lun in luns(facts) if _under_lvm(lun)]
     rows = [("pve", f"{facts.node.nodeid:032}", "/dev/sda3")] + [
         (lun.storage.name, lun.wwid[1:], f"/dev/mapper/{lun.wwid}" if lun.device else f"/dev/{lun.disks[0].name}")
         for lun in shared
         if lun.device or len(lun.disks) == 1  # it hides the paths of a LUN that has no map
     ]
+    rows += [(one.name, f"{disk:0>32}", f"/dev/{disk}") for disk, one in _namespaces(facts).items() if not one.plugin]
     return Result(
         out="".join(f"  {'|'.join(row)}\n" for row in rows),
         until=lambda: all(facts.world.storages.reaches(facts.node, lun.storage) for lun in shared),
@@ -102,7 +114,7 @@ def _path(facts: Facts, disk: Disk) -> dict[str, Any]:
         "dev": disk.name,
         "dm_st": "active" if works else "failed",
         "dev_st": "running",
-        "chk_st": "ready" if works else "faulty",
+        "chk_st": "faulty" if not works else "ghost" if disk.storage.san.stands_by(disk.path) else "ready",
         "host_wwpn": "[undef]" if disk.portal else f"0x21000024ff00{facts.node.nodeid:02x}{number:02x}",
         "target_wwpn": "[undef]" if disk.portal else f"0x500a0980000000{number:02x}",
     }

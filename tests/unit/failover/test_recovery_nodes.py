@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.forecast.placement import NOWHERE, HaState, places
-from pytest_pveha.forecast.scheduler import Load, Size
+from pytest_pveha.failover.placement import NOWHERE, HaState, places
+from pytest_pveha.failover.scheduler import Load, Size
 from pytest_pveha.handles.cluster import Rules, Service
 
 GIB = 2**30

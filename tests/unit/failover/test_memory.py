@@ -7,7 +7,7 @@ from itertools import product
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pytest_pveha.handles.capacity import Unplaced, free_memory, never_placed, unplaced
+from pytest_pveha.failover.memory import Unplaced, free_memory, never_placed, unplaced
 
 NODES = ("n1", "n2", "n3")
 GUESTS = st.sampled_from("abcde")

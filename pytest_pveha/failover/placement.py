@@ -15,7 +15,7 @@ from functools import cached_property
 from itertools import combinations
 from typing import Final
 
-from pytest_pveha.forecast.scheduler import BASIC, DYNAMIC, STATIC, Load, Size, best_nodes
+from pytest_pveha.failover.scheduler import BASIC, DYNAMIC, STATIC, Load, Size, best_nodes
 from pytest_pveha.handles import ha_homes
 from pytest_pveha.handles.cluster import Rules, Service
 
@@ -60,11 +60,6 @@ class HaState:
     def rivals(self) -> dict[str, frozenset[str]]:
         """Service → the services that it is kept apart from."""
         return ha_homes.apart(self.rules)
-
-    @cached_property
-    def candidates(self) -> dict[str, frozenset[str]]:
-        """Service → the only nodes that it may run on, if it is bound to some."""
-        return self.rules.candidates()
 
     def recovered_from(self, nodes: Collection[str]) -> list[str]:
         """Return the services that HA takes from these nodes, in its order. That includes stopped ones."""
@@ -116,6 +111,22 @@ def places(ha: HaState, lost: Collection[str]) -> dict[str, Place]:
                     why = first.why_unsure or (_VERSION if rounds is orders[0] else _ORDER)
                     found[sid] = Place(first.nodes | place.nodes, first.likely, why)
     return found
+
+
+def options(ha: HaState, lost: Collection[str]) -> dict[str, frozenset[str]]:
+    """Return the nodes that the rules leave each service of the lost nodes, whatever the scheduler prefers."""
+    if not (sids := ha.recovered_from(lost)):
+        return {}
+    found = _Recovery(replace(ha, mode=BASIC), lost).follow(sids, counts_others=False, unknown=_TIED)
+    return {sid: place.nodes - {NOWHERE} for sid, place in found.items()}
+
+
+def after_one_failure(
+    rules: Rules, services: Mapping[str, Service], nodes: Collection[str]
+) -> dict[str, frozenset[str]]:
+    """Return each service's node, and those on which HA may start it if only that node fails."""
+    ha = HaState(dict.fromkeys(nodes, Load(Size())), services, rules)
+    return {sid: others | {node} for node in nodes for sid, others in options(ha, [node]).items()}
 
 
 def _rounds(nodes: Sequence[str]) -> Iterator[list[tuple[str, ...]]]:

@@ -1,4 +1,4 @@
-"""The cluster as a forecast needs it. Each part is read when it is first used, and only once."""
+"""The cluster as the model of a failover and the forecast need it. Each part is read once, at first use."""
 
 from __future__ import annotations
 
@@ -9,19 +9,23 @@ from functools import cached_property
 from typing import TypeVar
 
 from pytest_pveha.errors import SiteError, Unreachable
-from pytest_pveha.forecast.placement import HaState
-from pytest_pveha.forecast.scheduler import BASIC, STATIC, Load, Size
+from pytest_pveha.failover.model import Loss, Outcome, State, failover
+from pytest_pveha.failover.placement import HaState
+from pytest_pveha.failover.scheduler import BASIC, STATIC, Load, Size
 from pytest_pveha.handles import corosync
 from pytest_pveha.handles.cluster import MAX_WORKERS, GuestRow, Manager, Membership, NodeLoad, QuorumDevice
 from pytest_pveha.handles.guest_devices import Hardware
 from pytest_pveha.handles.replication import Job, Status
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storages import Defined
+from pytest_pveha.observe.guest_needs import Needs
 from pytest_pveha.passes import in_parallel
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.tasks import STARTS
 
 T = TypeVar("T")
+
+_NO_MAPPINGS = "Resource mappings aren't listed, so we can't tell where guests find their devices."
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,22 +44,31 @@ class Votes:
 
 
 class ClusterState:
-    """One reading of the cluster. What a forecast can't do without raises SiteError; the rest goes into ``unknown``.
+    """One reading of the cluster. What the model can't do without raises SiteError; the rest goes into ``unknown``.
 
     Args:
         hardware: the guests' configurations that were read before. Those that are read now are added.
         gone: nodes that are lost already, although the cluster may not have noticed yet.
+        needs: also ask the nodes for the guests' bridges, processors, mappings and paths. A run's gate has done that.
     """
 
-    def __init__(self, site: Site, hardware: dict[str, Hardware] | None = None, gone: Collection[str] = ()) -> None:
+    def __init__(
+        self,
+        site: Site,
+        hardware: dict[str, Hardware] | None = None,
+        gone: Collection[str] = (),
+        *,
+        needs: bool = False,
+    ) -> None:
         self.site = site
+        self._needs = Needs(site) if needs else None
         self._gone = gone
         self.unknown: dict[str, None] = {}
         """Sentences about what couldn't be read, in order."""
         self._hardware = {} if hardware is None else hardware
         self._unread: set[str] = set()
         self._replicas: dict[str, Mapping[str, Status] | None] = {}
-        self._mapped: dict[str, Mapping[str, frozenset[str]] | None] = {}
+        self._reserves: dict[str, tuple[int, int] | None] = {}
 
     def optional(self, read: Callable[[], T], without: str) -> T | None:
         """Return what is read. If that fails, return None and note the sentence ``without``."""
@@ -83,12 +96,22 @@ class ClusterState:
         return {sid: row for sid, row in self.site.cluster.guests().items() if not row.template}
 
     @cached_property
+    def state(self) -> State:
+        """What the model needs."""
+        memory = {name: (load.memory, load.used) for name, load in self.loads.items()}
+        return State(
+            self.ha, self.guests, memory, self.hardware, lambda: self.storages, self._synced, self._reserve, self._lacks
+        )
+
+    def failover(self, loss: Loss) -> dict[str, Outcome]:
+        """Return what becomes of the guests of these nodes."""
+        self.read_hardware(self.ha.recovered_from(loss.nodes))
+        return failover(self.state, loss)
+
+    @cached_property
     def running(self) -> dict[str, str]:
-        """The guests that run, or that HA keeps running → their nodes. HA's word is newer than the list of guests."""
-        services, wanted = self.manager.services, self.ha.rules.recovered()
-        nodes = {sid: row.node for sid, row in self.guests.items() if row.status != "stopped" and sid not in services}
-        nodes |= {sid: service.node for sid, service in services.items() if sid in wanted}
-        return {sid: nodes[sid] for sid in sorted(nodes, key=_by_number) if nodes[sid] in self.online}
+        """The guests that run on online nodes → their nodes."""
+        return {sid: node for sid, node in self.state.running.items() if node in self.online}
 
     @cached_property
     def names(self) -> dict[str, str]:
@@ -204,15 +227,24 @@ class ClusterState:
         states = self._replicas[node]
         return None if states is None else [states[job.id] for job in self.jobs[vmid] if job.id in states]
 
-    def mapped(self, kind: str, name: str) -> frozenset[str] | None:
-        """Return the nodes that have a device for that resource mapping; None if that can't be read."""
-        without = "Resource mappings aren't listed, so we can't tell where guests find their devices."
-        if kind not in self._mapped:
-            self._mapped[kind] = self.optional(lambda: self.site.cluster.mapped(kind), without)
-        nodes = (self._mapped[kind] or {}).get(name)
-        if nodes is None:
-            self.unknown[without] = None
-        return nodes
+    def _synced(self, sid: str) -> list[str] | None:
+        jobs = self.replicas(sid, self.running[sid]) if sid in self.running else None
+        return None if jobs is None else [job.target for job in jobs if job.last_sync]
+
+    def _reserve(self, node: str) -> tuple[int, int] | None:
+        if node not in self._reserves and node in self.online:
+            without = f"The swap of {node} couldn't be read."
+            self._reserves[node] = self.optional(lambda: self.site.cluster.memory_reserve(node), without)
+        return self._reserves.get(node)
+
+    def _lacks(self, sid: str, node: str) -> str | None:
+        needs, hardware = self._needs, self.hardware(sid)
+        if needs is None or hardware is None:
+            return None
+        if self.optional(lambda: needs.hidden_mappings(hardware), _NO_MAPPINGS):
+            self.unknown[_NO_MAPPINGS] = None
+        without = "Not all bridges, processors and files that guests need could be read (needs SSH)."
+        return self.optional(lambda: next(needs.troubles(hardware, self.running[sid], node), None), without)
 
     @cached_property
     def device(self) -> QuorumDevice | None:
@@ -257,8 +289,3 @@ class ClusterState:
 
 def _load(node: NodeLoad | None) -> Load:
     return Load(Size()) if node is None else Load(Size(node.cpus, node.memory), 0, node.busy, node.used)
-
-
-def _by_number(sid: str) -> tuple[int, str]:
-    number = GuestId.of(sid).number
-    return len(number), number

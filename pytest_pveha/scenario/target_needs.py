@@ -1,0 +1,232 @@
+"""What a test may need of its target: the words of ``needs(target=…)``. Plan and run choose targets that have it.
+
+Each need asks the live site what the test would ask first, and skips as the test would.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from typing import Final, Literal
+
+import pytest
+
+from pytest_pveha.clock import READ
+from pytest_pveha.errors import PreflightRefused, SiteError
+from pytest_pveha.faults.backup_restore import newest_backup, node_with_newest
+from pytest_pveha.handles import corosync
+from pytest_pveha.handles.guest import Guest
+from pytest_pveha.handles.storage_server import Served, served
+from pytest_pveha.inventory import Inventory
+from pytest_pveha.inventory.power import means_of
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.scenario import site_guests, site_nodes
+from pytest_pveha.scenario.site_ceph import SiteCeph
+from pytest_pveha.scenario.site_guests import SiteGuests
+from pytest_pveha.scenario.site_nodes import SiteNodes
+from pytest_pveha.scenario.site_ring import SiteRing
+from pytest_pveha.terms.finding import Code, Finding, carried_by, define
+from pytest_pveha.terms.left_out import NOT_APPLICABLE
+
+Kind = Literal["node", "guest", "storage", "cluster"]
+
+
+class Asked:
+    """The site, as the needs ask it."""
+
+    def __init__(self, inventory: Inventory, observer: Observer) -> None:
+        self.inventory = inventory
+        self.observer = observer
+        self.site = observer.site
+        self.nodes = SiteNodes(self.site, self.site.nodes)
+        self.guests = SiteGuests(self.site, self.site.guests)
+
+    def guest(self, sid: str) -> Guest:
+        """Return the inventory's HA guest with that id."""
+        return next(guest for guest in self.guests if guest.sid == sid)
+
+    def storage(self, name: str) -> Served:
+        """Return the shared storage as the nodes have it now."""
+        return served(self.site, name, lambda: self.site.clock.deadline(READ))
+
+    def ring(self) -> SiteRing:
+        """Return corosync's times."""
+        return SiteRing.like(corosync.ring(self.site.cluster, device=self.inventory.quorum_device is not None))
+
+
+Question = Callable[[Asked, str], object]
+
+
+@dataclass(frozen=True, slots=True)
+class Need:
+    """Something that a test's target must have."""
+
+    name: str
+    of: Kind
+    ask: Question
+    fixtures: tuple[str, ...]
+    """A test that uses one of these fixtures needs it without saying so."""
+    unproven: Code | None
+    """The code of a test that is not proven without it. None if such a test never applies."""
+
+    def lacked_by(self, asked: Asked, target: str) -> Finding | None:
+        """Return why the target doesn't have it; None if it does, or nobody can tell."""
+        try:
+            self.ask(asked, target)
+        except (pytest.skip.Exception, PreflightRefused) as error:
+            if carried := carried_by(error):
+                return carried[0]
+            verdict, _, why = str(error).partition(": ")  # as the judge reads it
+            if verdict == NOT_APPLICABLE.verdict or self.unproven is None:
+                return replace(NOT_APPLICABLE(why=why), subject=target)
+            return self.unproven(target, why=why)
+        except SiteError:  # the readiness checks say why
+            return None
+        return None
+
+
+NEEDS: Final[dict[str, Need]] = {}
+"""Every need by its name."""
+
+
+def need(name: str, of: Kind, *fixtures: str, unproven: Code | None = None) -> Callable[[Question], Need]:
+    """Make a need of the function."""
+    return lambda ask: NEEDS.setdefault(name, Need(name, of, ask, fixtures, unproven))
+
+
+def _unproven(name: str, remedy: str) -> Code:
+    return define(name, "{why}", f"{remedy}, or waive the test", "unknown", verdict="not proven")
+
+
+_NO_HA_GUEST = _unproven("needs-ha-guest", "Put a guest there under HA and list it under `guests` in the inventory")
+_NO_REPLICA = _unproven("needs-replica", "Add or enable a replication job for an HA guest of the inventory")
+_NO_BOND = _unproven("needs-bond", "Correct the switches under `networks` in the inventory")
+_NO_OTHER_NODE = _unproven("needs-other-node", "Let the guest's HA rules allow a second node")
+_NO_OBJECTIVE = _unproven("needs-restore-objective", "Write how long a restore may take into the inventory")
+_NO_DISK = _unproven("needs-guest-on-storage", "List an HA guest with a disk on that storage in the inventory")
+
+# --- of a node
+
+
+@need("ha-guests", "node", "residents", "stranded", "roomers", "darkened", unproven=_NO_HA_GUEST)
+def ha_guests(asked: Asked, node: str) -> object:
+    """HA guests of the inventory run on it."""
+    return asked.guests.residents_of(asked.nodes[node])
+
+
+@need("guests-to-migrate", "node", unproven=_NO_HA_GUEST)
+def guests_to_migrate(asked: Asked, node: str) -> object:
+    """The same, for a test that holds them to ``objectives.migrate_before_reboot``."""
+    return ha_guests.ask(asked, node)
+
+
+@need("no-ha-guests", "node", "idle")
+def no_ha_guests(asked: Asked, node: str) -> object:
+    """It is idle: HA runs no guest on it."""
+    return site_nodes.idle(asked.site, asked.nodes.only(asked.nodes[node]))
+
+
+@need("ha-guests-elsewhere", "node", "unhurt", unproven=_NO_HA_GUEST)
+def ha_guests_elsewhere(asked: Asked, node: str) -> object:
+    """HA guests of the inventory run on another node."""
+    return asked.guests.off(asked.nodes[node])
+
+
+@need("replicas", "node", "replicas", unproven=_NO_REPLICA)
+def replicas(asked: Asked, node: str) -> object:
+    """One of its HA guests has an enabled replication job."""
+    if not (guests := asked.guests.placed_on(asked.nodes[node])):
+        pytest.skip(f"not proven: no replicated HA guest runs on {node}")
+    return asked.guests.replicas_of(guests)
+
+
+@need("osds", "node", "osds")
+def osds(asked: Asked, node: str) -> object:
+    """It has OSDs that are up and in."""
+    return SiteCeph(asked.observer).osds_of(asked.nodes[node])
+
+
+@need("bond", "node", "bond_members", unproven=_NO_BOND)
+def bond(asked: Asked, node: str) -> object:
+    """It has a network bond."""
+    return asked.nodes.bond_members(asked.nodes[node])
+
+
+@need("power-control", "node")
+def power_control(asked: Asked, node: str) -> None:
+    """A BMC, a PDU or an operator switches its power."""
+    if means_of(asked.nodes[node]) == "none":
+        pytest.skip(f"not applicable: the inventory has no bmc, pdu or operator for {node}")
+
+
+# --- of a guest
+
+
+@need("other-node", "guest", "elsewhere", unproven=_NO_OTHER_NODE)
+def other_node(asked: Asked, sid: str) -> object:
+    """HA's rules let it stay on another node."""
+    return asked.guests.other_node_for(asked.guest(sid))
+
+
+@need("vm", "guest", "protected_vm")
+def vm(asked: Asked, sid: str) -> object:
+    """It is a VM, for a live restore."""
+    return asked.guests.restorable_live(asked.guest(sid))
+
+
+@need("backup", "guest", "protected", "whole_tier", unproven=_NO_OBJECTIVE)
+def backup(asked: Asked, sid: str) -> None:
+    """It must be backed up, and has a backup."""
+    site, guest = asked.site, asked.guest(sid)
+    site_guests.protected(guest, site, asked.inventory.objectives.restore_rto)
+    if site.backups is not None and (row := site.cluster.guests().get(sid)) is not None:
+        newest_backup(site.backups, sid, node_with_newest(site, site.backups, sid, row.node))
+
+
+# --- of a shared storage
+
+
+@need("disks", "storage", "lying", unproven=_NO_DISK)
+def disks(asked: Asked, name: str) -> object:
+    """HA guests of the inventory have disks on it."""
+    return asked.guests.with_disk_on(asked.storage(name))
+
+
+@need("disks-of-one-node", "storage", unproven=_NO_DISK)
+def disks_of_one_node(asked: Asked, name: str) -> object:
+    """The same, for a fault on the node that has most of them."""
+    return disks.ask(asked, name)
+
+
+@need("portals", "storage")
+def portals(asked: Asked, name: str) -> object:
+    """It is a SAN with several portals."""
+    return asked.nodes.links_to(asked.storage(name))
+
+
+@need("paths-of-one-node", "storage")
+def paths_of_one_node(asked: Asked, name: str) -> object:
+    """The node with most of its guests has several paths to it."""
+    storage = asked.storage(name)
+    return asked.nodes.links_to(storage, asked.nodes.busiest_on(storage))
+
+
+# --- of the cluster
+
+
+@need("links-apart", "cluster")
+def links_apart(asked: Asked, _: str) -> None:
+    """No node has all of corosync's links on one NIC."""
+    asked.nodes.need_links_apart()
+
+
+@need("harmless-cut", "cluster", "blip")
+def harmless_cut(asked: Asked, _: str) -> object:
+    """A cut can outlast corosync's token without a reset."""
+    return asked.ring().harmless_cut()
+
+
+@need("harmless-loss-of-quorum", "cluster", "blip_of_quorum")
+def harmless_loss_of_quorum(asked: Asked, _: str) -> object:
+    """The same for the loss of quorum."""
+    return asked.ring().harmless_loss_of_quorum()
