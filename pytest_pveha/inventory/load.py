@@ -70,8 +70,12 @@ class InventoryFile:
 
     @property
     def levels(self) -> Levels:
-        """Return the levels that the site has raised or lowered."""
-        return Levels({code: (changed.level, changed.reason) for code, changed in self.model.levels.items()})
+        """Return the levels that the site has raised or lowered. A ``backup.max_age`` that it wrote is an objective."""
+        levels = {code: (changed.level, changed.reason) for code, changed in self.model.levels.items()}
+        if self.model.backup is not None and "max_age" in self.model.backup.model_fields_set:
+            for code in ("no-backup", "backups-recent"):
+                levels.setdefault(code, ("fail", "The inventory sets backup.max_age."))
+        return Levels(levels)
 
     @property
     def never_touch(self) -> frozenset[str]:

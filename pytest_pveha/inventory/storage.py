@@ -154,7 +154,7 @@ class Backup(Block):
     tiers: tuple[Slug, ...] = ()
     """Tiers that need backups. Default: all."""
     max_age: PositiveDuration = MAX_AGE
-    """Greatest age of a guest's newest backup."""
+    """Greatest age of a guest's newest backup. If you set it, a missing or older backup fails; if not, it warns."""
     pbs: Pbs | None = None
     """Access to the Proxmox Backup Server. Without it, owner and verification are read from Proxmox VE."""
     restore: Restore | None = None

@@ -14,9 +14,8 @@ from pytest_pveha.observe.guests import started_again
     combined=True,
 )
 @pytest.mark.roles("other")
-@pytest.mark.needs(
-    nodes=3, losses=1, guests=2, target="ha-guests-elsewhere"
-)  # what is undone for the guest is known to most nodes
+# three nodes, so that most of them know what is undone for the guest
+@pytest.mark.needs(nodes=3, losses=1, guests=2, target="ha-guests-elsewhere")
 def test_a_guest_dies_meanwhile(victim, residents, nodes, guests, faults, run, objectives):
     """A guest that dies while HA recovers a lost node's guests is restarted too, and all respond within their RTO."""
     other = guests.off(victim)[0]
