@@ -8,9 +8,8 @@ from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 
 from pytest_pveha.clock import READ, SECOND
-from pytest_pveha.errors import PreflightRefused, ProtocolError, SiteError
+from pytest_pveha.errors import ProtocolError, SiteError
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, Reach, Restoring, Undo
-from pytest_pveha.faults.refusals import reason, refusal
 from pytest_pveha.faults.restore_allowed import not_restorable
 from pytest_pveha.faults.safety.objections.ourselves import AGENT_ASKED, AGENT_USED
 from pytest_pveha.faults.verbs import Faults, FaultScenario, verb
@@ -29,13 +28,18 @@ from pytest_pveha.observe.copies import Original, RestoredCopy, age, original
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.kinds import BackupLine, Note
 from pytest_pveha.terms.guest_id import GuestId
-from pytest_pveha.terms.tasks import REMOVALS
-
-NO_BACKUP = reason(
-    "restore-no-backup",
-    "there is no backup of {subject} on {storage}; nothing can be restored",
-    "Add the guest to a backup job, and let that run",
+from pytest_pveha.terms.refusals import (
+    COPY_NOT_ISOLATED,
+    INVENTORY_INCOMPLETE,
+    NO_BACKUP,
+    NO_FREE_ID,
+    RESTORE_DENIED,
+    SITE_CHANGING,
+    SITE_UNREADABLE,
+    WRONG_TARGET,
+    refusal,
 )
+from pytest_pveha.terms.tasks import REMOVALS
 
 EARLIER = 5
 """Seconds before the plan from which on tasks count as the fault's own, because clocks differ."""
@@ -115,13 +119,14 @@ class GuestRestored(Fault):
             settings = observer.site.copies.settings(self.copy, self.node)
             volumes = self._volumes(observer)
         except SiteError as error:
-            raise PreflightRefused(
-                f"whether {self.copy} is free cannot be told, so nothing was made: {error}"
+            raise refusal(
+                SITE_UNREADABLE, f"whether {self.copy} is free cannot be told, so nothing was made: {error}"
             ) from error
         if settings is not None or volumes or not observer.site.copies.free(_number(self.copy)):
-            raise PreflightRefused(
+            raise refusal(
+                SITE_CHANGING,
                 f"another guest or volume has just been created as {self.copy}, so nothing was restored; run the test "
-                f"again, and it takes another number"
+                f"again, and it takes another number",
             )
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
@@ -319,7 +324,7 @@ def chosen(observer: Observer, guest: Guest) -> Choice:
     """
     site = observer.site
     if site.backups is None or (terms := site.backups.block.restore) is None:
-        raise PreflightRefused("the inventory has no block backup.restore, so nothing is restored")
+        raise refusal(INVENTORY_INCOMPLETE, "the inventory has no block backup.restore, so nothing is restored")
     try:
         before = original(observer, guest)
         backups = backups_with(site, guest.sid)
@@ -329,10 +334,12 @@ def chosen(observer: Observer, guest: Guest) -> Choice:
         contents = _contents(observer, backups, backup, node)
         number = _vacant(observer, site.backups, terms, node)
     except SiteError as error:
-        raise PreflightRefused(f"what would be restored cannot be told, so nothing was made: {error}") from error
+        raise refusal(
+            SITE_UNREADABLE, f"what would be restored cannot be told, so nothing was made: {error}"
+        ) from error
     if number is None:
         first, last = terms.ids
-        raise PreflightRefused(f"no number from {first} to {last} is free; widen backup.restore.ids")
+        raise refusal(NO_FREE_ID, f"no number from {first} to {last} is free; widen backup.restore.ids")
     return Choice(guest, backup, str(GuestId(GuestId.of(guest.sid).kind, str(number))), node, terms, before, contents)
 
 
@@ -345,22 +352,27 @@ def planned(observer: Observer, choice: Choice, tag: str, *, live: bool) -> Gues
     """
     site, settings = observer.site, choice.contents.settings
     if GuestId.of(choice.copy_sid).is_vm and (kept := kept_volumes(settings, choice.contents.saved)):
-        raise PreflightRefused(
+        raise refusal(
+            COPY_NOT_ISOLATED,
             f"the backup of {choice.guest.sid} is not restored, because Proxmox VE would leave the original's volume "
-            f"in the copy: {'; '.join(kept)}. Correct or remove that drive, and back up again"
+            f"in the copy: {'; '.join(kept)}. Correct or remove that drive, and back up again",
         )
     if live and choice.backup.is_file:
-        raise PreflightRefused(
-            f"{choice.backup.volume} is a vzdump file, which Proxmox VE can't restore live; remove backup.restore.live"
+        raise refusal(
+            WRONG_TARGET,
+            f"{choice.backup.volume} is a vzdump file, which Proxmox VE can't restore live; remove backup.restore.live",
         )
     if live and (devices := hazards(settings)):
-        raise PreflightRefused(
+        raise refusal(
+            COPY_NOT_ISOLATED,
             f"the backup of {choice.guest.sid} has {', '.join(devices)}: a live restore would start it with them; "
-            f"it is not made"
+            f"it is not made",
         )
     inside = AGENT_USED if choice.guest.canary or choice.terms.runs_programs(choice.guest.sid) else AGENT_ASKED
     if why := not_restorable(site, settings, choice.copy_sid, choice.terms.storage, inside):
-        raise PreflightRefused(f"the backup of {choice.guest.sid} is not restored, which says nothing about it: {why}")
+        raise refusal(
+            RESTORE_DENIED, f"the backup of {choice.guest.sid} is not restored, which says nothing about it: {why}"
+        )
     sizes = new_volumes(settings, choice.contents.saved)
     offset = site.nodes[choice.node].clock_offset()
     return GuestRestored(
@@ -440,7 +452,7 @@ def newest_backup(backups: Backups, sid: str, node: str) -> Backup:
     """
     if found := backups.of(sid, node):
         return found[0]
-    raise refusal(NO_BACKUP(sid, storage=backups.block.storage))
+    raise refusal(NO_BACKUP, f"there is no backup of {sid} on {backups.block.storage}; nothing can be restored")
 
 
 def _newest(observer: Observer, backups: Backups, guest: Guest, node: str) -> Backup:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from pytest_pveha.clock import READ
-from pytest_pveha.errors import PreflightRefused, SiteError
+from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, Reach, Undo
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
 from pytest_pveha.handles import bonds
@@ -14,6 +14,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.terms.refusals import ALREADY_DOWN, NO_SPARE_PATH, SITE_UNREADABLE, refusal
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,23 +45,28 @@ class BondMemberLoss(Fault):
             bond = self._bond(observer)
             member = self._member(bond)
         except SiteError as error:
-            raise PreflightRefused(f"{self.bond} of {self.node} is not touched: {error}") from error
+            raise refusal(SITE_UNREADABLE, f"{self.bond} of {self.node} is not touched: {error}") from error
         if not bond.watched:
-            raise PreflightRefused(
+            raise refusal(
+                NO_SPARE_PATH,
                 f"{self.bond} of {self.node} looks for lost links neither by MII nor by ARP (both intervals are 0): "
-                f"it would go on sending over {self.member}; set bond-miimon 100"
+                f"it would go on sending over {self.member}; set bond-miimon 100",
             )
         if not member.up:
-            raise PreflightRefused(f"{self.member} of {self.bond} on {self.node} has no link already; nothing to lose")
+            raise refusal(
+                ALREADY_DOWN, f"{self.member} of {self.bond} on {self.node} has no link already; nothing to lose"
+            )
         if not bond.partner:
-            raise PreflightRefused(
+            raise refusal(
+                NO_SPARE_PATH,
                 f"{self.bond} of {self.node} negotiates ({bonds.LACP}) and the switch doesn't respond: which of its "
-                f"members would carry cannot be told; configure LACP on the switch"
+                f"members would carry cannot be told; configure LACP on the switch",
             )
         if not any(bond.carries(other) for other in bond.members if other.name != self.member):
-            raise PreflightRefused(
+            raise refusal(
+                NO_SPARE_PATH,
                 f"no other member of {self.bond} on {self.node} carries: without {self.member} the node would be cut "
-                f"off; plug the others in"
+                f"off; plug the others in",
             )
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:

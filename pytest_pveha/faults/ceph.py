@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
 
 from pytest_pveha.clock import READ, SECOND
-from pytest_pveha.errors import PreflightRefused, SiteError
+from pytest_pveha.errors import SiteError
 from pytest_pveha.faults import rules
 from pytest_pveha.faults.fault import CephLoss, Danger, DeadMan, Fault, GuestLoss, Reach, Undo
 from pytest_pveha.faults.network import check_addresses, check_free, none_left, remove_rules
@@ -24,6 +24,16 @@ from pytest_pveha.inventory import parse_duration
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.ceph_map import ASK, told_by
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.terms.refusals import (
+    ADDRESS_UNKNOWN,
+    ALREADY_DOWN,
+    INVENTORY_DIFFERS,
+    NETWORK_SHARED,
+    SITE_CHANGING,
+    SITE_UNREADABLE,
+    WRONG_TARGET,
+    refusal,
+)
 
 STOP = 100.0
 """Seconds an OSD may take to stop: systemd kills it after 90 (DefaultTimeoutStopSec)."""
@@ -98,7 +108,7 @@ def _osd(faults: Faults, osd: OsdDaemon, fault: type[OsdKilled] | type[OsdLost],
     pid = run.site.nodes[osd.node].units.main_pid(osd.unit)
     osds = _map(run.observer).osds
     if osd.id not in osds:
-        raise PreflightRefused(f"Ceph knows no {osd.name}, so nothing was broken")
+        raise refusal(WRONG_TARGET, f"Ceph knows no {osd.name}, so nothing was broken")
     return in_force(faults, fault(osd.node, osd.id, pid, osds[osd.id].weight), [osd.node], at_most, dies=False)
 
 
@@ -210,20 +220,22 @@ class CephNetworkCut(Fault):
     def preflight(self, observer: Observer) -> None:
         """Refuse also if corosync or our own way to a node uses that network."""
         if not self.osds:
-            raise PreflightRefused(
-                f"no OSD stands on {self.node}: a cut of Ceph's {self.network} network proves nothing"
+            raise refusal(
+                WRONG_TARGET, f"no OSD stands on {self.node}: a cut of Ceph's {self.network} network proves nothing"
             )
         for name, addresses in self.addresses:
             check_addresses(name, addresses, f"Ceph's {self.network} network")
             for address in addresses:
                 if self.cidr and ip_address(address) not in ip_network(self.cidr, strict=False):
-                    raise PreflightRefused(
+                    raise refusal(
+                        INVENTORY_DIFFERS,
                         f"the inventory says that Ceph's {self.network} network is {self.cidr}, and {name} uses "
-                        f"{address} there; correct `networks.ceph_{self.network}`"
+                        f"{address} there; correct `networks.ceph_{self.network}`",
                     )
         if what := _carries(observer, self._carried):
-            raise PreflightRefused(
-                f"Ceph's {self.network} network is not cut: it carries {what} too, and that would be lost with it"
+            raise refusal(
+                NETWORK_SHARED,
+                f"Ceph's {self.network} network is not cut: it carries {what} too, and that would be lost with it",
             )
         check_free(observer, self.tag, [name for name, _ in self.addresses])
         _all_up(observer, self.node, [osd for osd, _ in self.osds])
@@ -363,9 +375,11 @@ class NooutSet(Fault):
         try:
             flags = _map(observer).flags
         except SiteError as error:
-            raise PreflightRefused(f"Ceph's flags cannot be told, so none is set: {error}") from error
+            raise refusal(SITE_UNREADABLE, f"Ceph's flags cannot be told, so none is set: {error}") from error
         if "noout" in flags:
-            raise PreflightRefused("noout is set already: whose it is is not known, and it would not be taken away")
+            raise refusal(
+                SITE_CHANGING, "noout is set already: whose it is is not known, and it would not be taken away"
+            )
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Let two other nodes unset it, in different rooms if possible."""
@@ -419,9 +433,9 @@ def _preflight(observer: Observer, name: str, osd: int, pid: int) -> None:
         active = node.units.active(unit)
         running = pid in node.pids()
     except SiteError as error:
-        raise PreflightRefused(f"osd.{osd} on {name} is not broken: {error}") from error
+        raise refusal(SITE_UNREADABLE, f"osd.{osd} on {name} is not broken: {error}") from error
     if not (active and pid and running):
-        raise PreflightRefused(f"{unit} on {name} does not run; there is nothing to break")
+        raise refusal(ALREADY_DOWN, f"{unit} on {name} does not run; there is nothing to break")
     _all_up(observer, name, [osd])
 
 
@@ -429,9 +443,9 @@ def _all_up(observer: Observer, name: str, osds: Iterable[int]) -> None:
     try:
         states = _map(observer, name).osds
     except SiteError as error:
-        raise PreflightRefused(f"whether the OSDs of {name} are up cannot be told: {error}") from error
+        raise refusal(SITE_UNREADABLE, f"whether the OSDs of {name} are up cannot be told: {error}") from error
     if bad := [f"osd.{osd}" for osd in osds if osd not in states or not (states[osd].up and states[osd].in_)]:
-        raise PreflightRefused(f"{', '.join(bad)} of {name} is not up and in; repair that first")
+        raise refusal(ALREADY_DOWN, f"{', '.join(bad)} of {name} is not up and in; repair that first")
 
 
 def _process_gone(observer: Observer, name: str, osd: int, pid: int) -> Answer:
@@ -506,12 +520,15 @@ def _carries(observer: Observer, carried: Callable[[str], bool]) -> str:
         rings = site.cluster.ring_addresses()
         ways = {node.name: node.way().at for node in site.nodes}
     except SiteError as error:
-        raise PreflightRefused(f"what else that network carries cannot be told, so it is not cut: {error}") from error
+        raise refusal(
+            SITE_UNREADABLE, f"what else that network carries cannot be told, so it is not cut: {error}"
+        ) from error
     for name, addresses in sorted(rings.items()):
         for address in addresses:
             if not _is_address(address):
-                raise PreflightRefused(
-                    f"corosync calls a link of {name} {address!r}, so it cannot be told whether it is cut"
+                raise refusal(
+                    ADDRESS_UNKNOWN,
+                    f"corosync calls a link of {name} {address!r}, so it cannot be told whether it is cut",
                 )
             if carried(address):
                 return f"corosync ({name} at {address})"

@@ -7,7 +7,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 
 from pytest_pveha.clock import READ
-from pytest_pveha.errors import NoEffect, PreflightRefused, SiteError
+from pytest_pveha.errors import NoEffect, SiteError
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, Reach, Undo
 from pytest_pveha.faults.safety.dead_man import ACT, kept_of
 from pytest_pveha.faults.verbs import Faults, FaultScenario, verb
@@ -24,6 +24,7 @@ from pytest_pveha.observe.ceph_prediction import CephMap, without
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.load_writes import LoadWrites
 from pytest_pveha.record.kinds import LoadLine
+from pytest_pveha.terms.refusals import LEFT_OVER, refusal
 
 LEASE = 900.0
 """Seconds for which the load goes on if we don't read its log. The interlock may wait ten minutes for a backup."""
@@ -80,7 +81,7 @@ class CephLoad(Fault):
 
     def preflight(self, observer: Observer) -> None:
         if self._exists(observer):
-            raise PreflightRefused(f"pool {self.pool} has an image {self.image} already, and we didn't create it")
+            raise refusal(LEFT_OVER, f"pool {self.pool} has an image {self.image} already, and we didn't create it")
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Let the node end the writer and remove the image, also after a reboot."""

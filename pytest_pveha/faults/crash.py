@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from pytest_pveha.clock import READ, SECOND, Deadline
-from pytest_pveha.errors import PreflightRefused, RuledOut, SiteError, Unreachable
+from pytest_pveha.errors import RuledOut, SiteError, Unreachable
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, Reach, Undo
 from pytest_pveha.faults.news import BOOTS, CUT_OFF, FENCED, NODE_LOST, News
 from pytest_pveha.faults.resets import (
@@ -36,6 +36,7 @@ from pytest_pveha.observe.life import answers, booted_anew
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.operator import ask_operator
 from pytest_pveha.terms.placement import seen_name
+from pytest_pveha.terms.refusals import ALREADY_DOWN, SITE_UNREADABLE, WATCHDOG_UNARMED, refusal
 
 LRM_ROUND = 15.0
 """Seconds within which an active LRM writes its status (a round takes 10 s)."""
@@ -185,7 +186,7 @@ class DaemonKilled(Fault):
     def preflight(self, observer: Observer) -> None:
         _preflight(observer, self.node)
         if self.pid not in _processes(observer, self.node):
-            raise PreflightRefused(f"{self.unit} on {self.node} does not run; nothing to kill")
+            raise refusal(ALREADY_DOWN, f"{self.unit} on {self.node} does not run; nothing to kill")
         _note_daemons(observer, self.node, self.unit, "runs")
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
@@ -269,7 +270,7 @@ class DaemonsFrozen(Fault):
         _preflight(observer, self.node)
         gone = sorted(set(self.pids) - _processes(observer, self.node))
         if gone or not self.pids:
-            raise PreflightRefused(f"not all of {', '.join(self.units)} run on {self.node}; nothing was stopped")
+            raise refusal(ALREADY_DOWN, f"not all of {', '.join(self.units)} run on {self.node}; nothing was stopped")
         _note_daemons(observer, self.node, self._named, "runs")
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
@@ -439,19 +440,21 @@ def _preflight(observer: Observer, name: str) -> None:
     node = _ours(observer, name)
     view = observer.look()
     if view.manager is None:
-        raise PreflightRefused(f"the HA manager cannot be asked, so nothing was broken: {view.trouble}")
+        raise refusal(SITE_UNREADABLE, f"the HA manager cannot be asked, so nothing was broken: {view.trouble}")
     lrm = view.manager.lrms.get(name)
     if lrm is None or not lrm.guarded or not view.manager.fresh(name):
-        raise PreflightRefused(
+        raise refusal(
+            WATCHDOG_UNARMED,
             f"the LRM of {name} is {lrm.state if lrm else 'not there'}, so its watchdog guards nothing and would not "
-            f"reset it; a node's LRM is active while HA guests are on it"
+            f"reset it; a node's LRM is active while HA guests are on it",
         )
     asked = observer.site.clock.now()
     try:
         if not node.watchdog_has_clients(_read(observer)):
-            raise PreflightRefused(
+            raise refusal(
+                WATCHDOG_UNARMED,
                 f"no daemon holds the watchdog of {name} open (/run/watchdog-mux.active), though its LRM is active: "
-                f"nothing would reset it; `systemctl status watchdog-mux pve-ha-lrm` there"
+                f"nothing would reset it; `systemctl status watchdog-mux pve-ha-lrm` there",
             )
         settings = {
             "watchdog": watchdog.identity(node, _read(observer)),
@@ -459,7 +462,7 @@ def _preflight(observer: Observer, name: str) -> None:
         }
         check_reset(observer, node)
     except SiteError as error:
-        raise PreflightRefused(f"{name} is not broken: {error}") from error
+        raise refusal(SITE_UNREADABLE, f"{name} is not broken: {error}") from error
     for what, value in settings.items():
         observer.note(f"{what}/{name}", value, asked, observer.site.clock.now(), "ssh")
     observer.boot_id(node)

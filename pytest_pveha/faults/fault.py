@@ -13,7 +13,6 @@ from itertools import product
 from operator import or_
 from typing import Any, ClassVar, Final, TypeVar
 
-from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.extensions import is_named, package_of
 from pytest_pveha.faults.news import News
 from pytest_pveha.handles.bmc import PowerOnly
@@ -26,6 +25,7 @@ from pytest_pveha.observe.answer import Answer
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.kinds import AboutFault, AlertTarget
 from pytest_pveha.terms.alerts import DEVICE
+from pytest_pveha.terms.refusals import TEST_INCOMPLETE, refusal
 
 
 @dataclass(frozen=True, slots=True)
@@ -353,9 +353,10 @@ def planned(fault: Fault, site: Site | None = None) -> dict[str, Any]:
     """
     module = type(fault).__module__
     if module.partition(".")[0] != __name__.partition(".")[0] and not is_named(module):
-        raise PreflightRefused(
+        raise refusal(
+            TEST_INCOMPLETE,
             f"the fault {fault.kind} is defined in {module}, where `pveha heal` would not find it if we died; install "
-            f"it with a package that names this module under the entry point group pytest_pveha"
+            f"it with a package that names this module under the entry point group pytest_pveha",
         )
     package = package_of(module)
     return {

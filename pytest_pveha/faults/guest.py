@@ -6,7 +6,7 @@ from collections.abc import Hashable, Iterable
 from dataclasses import dataclass
 
 from pytest_pveha.clock import READ, SECOND
-from pytest_pveha.errors import PreflightRefused, RuledOut, SiteError
+from pytest_pveha.errors import RuledOut, SiteError
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, GuestLoss, Reach, Undo
 from pytest_pveha.faults.ha_requests import request
 from pytest_pveha.faults.news import News
@@ -24,6 +24,7 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.progress import migrations
 from pytest_pveha.observe.reachable import answering
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.refusals import ALREADY_DOWN, SITE_CHANGING, SITE_UNREADABLE, WRONG_TARGET, refusal
 
 HA_TAKES = 60.0
 """Seconds within which HA restarts a dead guest: an LRM checks every ten, and a start takes some."""
@@ -65,11 +66,12 @@ class GuestKilled(Fault):
         try:
             now = guest_process.pid(_node(observer, self.node), self.sid)
         except SiteError as error:
-            raise PreflightRefused(f"the process of {self.sid} is not to be seen: {error}") from error
+            raise refusal(SITE_UNREADABLE, f"the process of {self.sid} is not to be seen: {error}") from error
         if now != self.pid:
-            raise PreflightRefused(
+            raise refusal(
+                SITE_CHANGING,
                 f"{self.sid} has just been restarted on {self.node} (process {self.pid}, now {now}), so it was not "
-                f"killed; find out who restarted it, then run the test again"
+                f"killed; find out who restarted it, then run the test again",
             )
         _answers(observer, self.sid, self.places)
 
@@ -144,7 +146,7 @@ class GuestMoved(Fault):
     def preflight(self, observer: Observer) -> None:
         _started_there(observer, self.sid, self.home)
         if self.target == self.home:
-            raise PreflightRefused(f"{self.sid} runs on {self.home} already: that is no move")
+            raise refusal(WRONG_TARGET, f"{self.sid} runs on {self.home} already: that is no move")
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Let two nodes ask HA to move the guest home, in different rooms if possible."""
@@ -247,9 +249,9 @@ class BridgeDown(Fault):
         _started_there(observer, self.sid, self.node)
         cards = _cards(observer, self.node, self.sid)
         if not self.cards or set(self.cards) != set(cards):
-            raise PreflightRefused(f"{self.sid} has no NIC on {self.node} that could be set down")
+            raise refusal(WRONG_TARGET, f"{self.sid} has no NIC on {self.node} that could be set down")
         if down := [card for card, up in cards.items() if not up]:
-            raise PreflightRefused(f"{', '.join(down)} of {self.sid} is down already")
+            raise refusal(ALREADY_DOWN, f"{', '.join(down)} of {self.sid} is down already")
         _answers(observer, self.sid, self.places)
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
@@ -290,7 +292,7 @@ def _home(site: Site, guest: Guest) -> Node:
     """Return the node on which HA has the guest now."""
     services = site.cluster.manager().services
     if guest.sid not in services:
-        raise PreflightRefused(f"{guest.sid} is no HA service, so nothing was broken; add it to HA")
+        raise refusal(WRONG_TARGET, f"{guest.sid} is no HA service, so nothing was broken; add it to HA")
     return site.nodes[services[guest.sid].node]
 
 
@@ -310,17 +312,17 @@ def _node(observer: Observer, name: str) -> Node:
 def _started_there(observer: Observer, sid: str, node: str) -> None:
     view = observer.look()
     if view.manager is None:
-        raise PreflightRefused(f"the HA manager cannot be asked, so nothing was broken: {view.trouble}")
+        raise refusal(SITE_UNREADABLE, f"the HA manager cannot be asked, so nothing was broken: {view.trouble}")
     row = view.manager.services.get(sid)
     if row is None or (row.state, row.node) != ("started", node):
         state = "no HA service" if row is None else f"{row.state} on {row.node}"
-        raise PreflightRefused(f"{sid} is {state}; it must be started on {node}")
+        raise refusal(ALREADY_DOWN, f"{sid} is {state}; it must be started on {node}")
 
 
 def _answers(observer: Observer, sid: str, places: tuple[tuple[str, int], ...]) -> None:
     """Raise PreflightRefused unless the guest answers at all places."""
     if silent := set(places) - set(answering(observer.site.clock, places)):
-        raise PreflightRefused(f"{sid} does not respond at {_listed(silent)} now, so nothing was broken")
+        raise refusal(ALREADY_DOWN, f"{sid} does not respond at {_listed(silent)} now, so nothing was broken")
 
 
 def _listed(places: Iterable[tuple[str, int]]) -> str:

@@ -7,7 +7,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
 from pytest_pveha.clock import READ, SECOND
-from pytest_pveha.errors import HarmSeen, NoEffect, PreflightRefused, SiteError
+from pytest_pveha.errors import HarmSeen, NoEffect, SiteError
 from pytest_pveha.faults import rules
 from pytest_pveha.faults.crash import given_up, on_guard, reset_given_up
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, QuorumLoss, Reach, Undo
@@ -24,6 +24,7 @@ from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.boots import boot_time
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.terms.finding import carrying, define
+from pytest_pveha.terms.refusals import CUTS_US_OFF, WATCHDOG_UNARMED, refusal
 
 RESET = 100.0
 """Seconds in which a watchdog resets a node without quorum: it takes up to 70, and HA fences the node after 120."""
@@ -83,9 +84,10 @@ class Isolation(Fault):
         check_free(observer, self.tag, (self.node,))
         site = observer.site
         if _is_guarded(observer, self.node) and not site.nodes[self.node].watchdog_has_clients():
-            raise PreflightRefused(
+            raise refusal(
+                WATCHDOG_UNARMED,
                 f"no daemon holds the watchdog of {self.node} open, so its guests would run twice if it were isolated; "
-                f"`systemctl status watchdog-mux pve-ha-lrm` there"
+                f"`systemctl status watchdog-mux pve-ha-lrm` there",
             )
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
@@ -222,9 +224,10 @@ def _addresses(run: FaultScenario, victim: Node) -> tuple[tuple[str, ...], tuple
     others -= victim.own_addresses()
     ours = victim.ask(deadline(READ), WAY).seen_from
     if ours in others and site.has_ceph:
-        raise PreflightRefused(
+        raise refusal(
+            CUTS_US_OFF,
             f"{victim.name} sees us come from {ours}, which is another node, so it can't be isolated from that node; "
-            f"run from a machine that reaches it directly"
+            f"run from a machine that reaches it directly",
         )
     return tuple(sorted(others - {ours})), tuple(sorted(ring))
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import dataclass
 
-from pytest_pveha.errors import PartlyUndone, PreflightRefused, SiteError
+from pytest_pveha.errors import PartlyUndone, SiteError
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, Reach, Undo
 from pytest_pveha.faults.news import POWER_LOST
 from pytest_pveha.faults.power import BMC, TRIES, lacks_power, rescuers
@@ -17,6 +17,7 @@ from pytest_pveha.handles.shell import one_of, quote
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.reachable import answering
+from pytest_pveha.terms.refusals import INVENTORY_INCOMPLETE, POWER_CONTROL_UNCONFIRMED, POWER_CONTROL_UNUSABLE, refusal
 
 BMC_BOOTS = 180.0
 """Seconds a BMC may take from its power to its first answer (typical one to two minutes)."""
@@ -48,14 +49,16 @@ class MainsCut(Fault):
     def preflight(self, observer: Observer) -> None:
         node = observer.site.nodes[self.node]
         if node.pdu is None:
-            raise PreflightRefused(f"{self.node} has no PDU in the inventory; add nodes.{self.node}.pdu, or operator")
+            raise refusal(
+                INVENTORY_INCOMPLETE, f"{self.node} has no PDU in the inventory; add nodes.{self.node}.pdu, or operator"
+            )
         try:
             state = node.pdu.state()
             on = node.bmc is None or node.bmc.power_state(observer.site.clock.deadline(BMC)).on
         except SiteError as error:
-            raise PreflightRefused(f"the mains of {self.node} are not touched: {error}") from error
+            raise refusal(POWER_CONTROL_UNUSABLE, f"the mains of {self.node} are not touched: {error}") from error
         if state == "off" or not on:
-            raise PreflightRefused(f"{self.node} is without power already; nothing to cut")
+            raise refusal(POWER_CONTROL_UNCONFIRMED, f"{self.node} is without power already; nothing to cut")
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Let two other nodes switch on the outlets, then the node at its BMC if it stays off.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from pytest_pveha.errors import PreflightRefused, SiteError
+from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, GuestLoss, Reach, Undo
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
 from pytest_pveha.handles.node import Node
@@ -12,6 +12,7 @@ from pytest_pveha.handles.shell import ShellLine, all_of, piped, quote
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.refusals import ALREADY_DOWN, SITE_UNREADABLE, refusal
 
 ASKING = 30.0
 """Seconds for a request to the master: ha-manager waits up to 10 s for HA's lock before it writes the request
@@ -57,10 +58,12 @@ class Maintenance(Fault):
     def preflight(self, observer: Observer) -> None:
         view = observer.look()
         if view.manager is None:
-            raise PreflightRefused(f"the HA manager cannot be asked, so nothing was broken: {view.trouble}")
+            raise refusal(SITE_UNREADABLE, f"the HA manager cannot be asked, so nothing was broken: {view.trouble}")
         state = view.manager.nodes.get(self.node)
         if state != "online":
-            raise PreflightRefused(f"HA calls {self.node} {state or 'unknown'}; maintenance begins with a node online")
+            raise refusal(
+                ALREADY_DOWN, f"HA calls {self.node} {state or 'unknown'}; maintenance begins with a node online"
+            )
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Let two other nodes end maintenance, in different rooms if possible, and the node itself.

@@ -9,7 +9,7 @@ from ipaddress import ip_address
 from typing import Any
 
 from pytest_pveha.clock import READ
-from pytest_pveha.errors import PreflightRefused, SiteError
+from pytest_pveha.errors import SiteError
 from pytest_pveha.faults import rules
 from pytest_pveha.faults.crash import given_up, on_guard, reset_given_up
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, QuorumLoss, Reach, Undo
@@ -22,6 +22,15 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.terms.refusals import (
+    ADDRESS_UNKNOWN,
+    INVENTORY_DIFFERS,
+    LEFT_OVER,
+    NO_SPARE_PATH,
+    SITE_UNREADABLE,
+    TEST_INCOMPLETE,
+    refusal,
+)
 
 BOTH = "both"
 
@@ -331,9 +340,10 @@ class LinkLoss(Fault):
         for name in self.nodes:
             links = corosync.links(observer.site.nodes[name])
             if self.link not in links or not spare(links, (self.link,), len(self.silent)):
-                raise PreflightRefused(
+                raise refusal(
+                    NO_SPARE_PATH,
                     f"node {name} has {len(links)} corosync links, and none but link {self.link} is up to every node: "
-                    f"without it the node would be cut off"
+                    f"without it the node would be cut off",
                 )
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
@@ -452,9 +462,10 @@ def qdevice_loss(faults: Faults, *, at_most: str = "10 min") -> Broken:
 def everybody(run: FaultScenario, what: str) -> Nodes:
     """Return all nodes, for a cut that needs rules on each. Raises PreflightRefused if an outer fault silenced one."""
     if silent := run.site.nodes - run.reached:
-        raise PreflightRefused(
+        raise refusal(
+            TEST_INCOMPLETE,
             f"{', '.join(silent.names)} is silent by an active fault: {what} can only be cut off by rules on every "
-            f"node; end that fault first"
+            f"node; end that fault first",
         )
     return run.site.nodes
 
@@ -463,21 +474,23 @@ def check_addresses(name: str, addresses: Iterable[str], network: str = "a coros
     """Raise PreflightRefused if there is no address, or one that rules can't name."""
     addresses = tuple(addresses)
     if not addresses:
-        raise PreflightRefused(f"node {name} has no address on {network}: its links cannot be cut")
+        raise refusal(INVENTORY_DIFFERS, f"node {name} has no address on {network}: its links cannot be cut")
     for address in addresses:
         if not is_address(address):
-            raise PreflightRefused(
+            raise refusal(
+                ADDRESS_UNKNOWN,
                 f"corosync calls a link of {name} {address!r}, which doesn't resolve to one IP address: "
-                f"rules cannot name it; write addresses into corosync.conf"
+                f"rules cannot name it; write addresses into corosync.conf",
             )
 
 
 def check_device(host: str) -> None:
     """Raise PreflightRefused if the quorum device's host isn't an IP address, so that rules can't name it."""
     if not is_address(host):
-        raise PreflightRefused(
+        raise refusal(
+            ADDRESS_UNKNOWN,
             f"corosync calls the quorum device's machine {host!r}, which doesn't resolve to one IP address: "
-            f"rules cannot name it; write its address into corosync.conf"
+            f"rules cannot name it; write its address into corosync.conf",
         )
 
 
@@ -503,9 +516,9 @@ def check_free(observer: Observer, tag: str, names: Iterable[str]) -> None:
     for name in names:
         try:
             if rules.exist(observer.site.nodes[name], tag, observer.site.clock.deadline(READ)):
-                raise PreflightRefused(f"node {name} has rules called {tag} already; type `pveha heal`")
+                raise refusal(LEFT_OVER, f"node {name} has rules called {tag} already; type `pveha heal`")
         except SiteError as error:
-            raise PreflightRefused(f"node {name} cannot be cut off by rules: {error}") from error
+            raise refusal(SITE_UNREADABLE, f"node {name} cannot be cut off by rules: {error}") from error
 
 
 def remove_rules(observer: Observer, tag: str, lasting: Iterable[str], others: Iterable[str]) -> None:

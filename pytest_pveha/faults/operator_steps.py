@@ -8,11 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pytest_pveha.errors import CantTell, NotMet, PreflightRefused
+from pytest_pveha.errors import CantTell, NotMet
 from pytest_pveha.handles.rack_operator import RackOperator
 from pytest_pveha.observe.answer import Answer, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.terms.refusals import NO_OPERATOR, refusal
 
 
 def until_done(
@@ -31,7 +32,7 @@ def until_done(
     def done(observer: Observer) -> Answer:
         answer = observer.questions.said(step)
         if answer is not None and answer.word == "refuse":
-            raise PreflightRefused(f"{answer.user} refuses to {deed}")
+            raise refusal(NO_OPERATOR, f"{answer.user} refuses to {deed}")
         if answer is not None:
             return yes(f"{answer.user} says that it is done")
         return seen(observer)
@@ -39,9 +40,10 @@ def until_done(
     try:
         wait_until(Condition(f"{operator.who} is to {deed}", done), operator.answer_within, observer)
     except (NotMet, CantTell) as error:
-        raise PreflightRefused(
+        raise refusal(
+            NO_OPERATOR,
             f"{operator} was asked to {deed}, and neither did it nor answered in {operator.answer_within:g} s: "
-            f"{error.last_seen}"
+            f"{error.last_seen}",
         ) from None
 
 

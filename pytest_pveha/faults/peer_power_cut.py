@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from pytest_pveha.errors import NotMet, PreflightRefused, SiteError
+from pytest_pveha.errors import NotMet, SiteError
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, Reach
 from pytest_pveha.faults.news import POWER_LOST
 from pytest_pveha.faults.power import BMC, PowerCut
@@ -16,6 +16,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.answer import Answer
 from pytest_pveha.observe.identity import compared, in_band
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.terms.refusals import POWER_CONTROL_UNCONFIRMED, POWER_CONTROL_UNUSABLE, refusal
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,11 +56,15 @@ class PowerCutByPeer(Fault):
             reply = path.power_state(round(BMC))
             own = compared(node, path.tells(round(BMC)), in_band(observer, node)) if reply.power else None
         except SiteError as error:
-            raise PreflightRefused(f"{self.peer} cannot cut the power of {self.node}: {error}") from error
+            raise refusal(
+                POWER_CONTROL_UNUSABLE, f"{self.peer} cannot cut the power of {self.node}: {error}"
+            ) from error
         if own is None:
-            raise PreflightRefused(f"from {self.peer} the BMC of {self.node} is out of reach: {reply.trouble}")
+            raise refusal(
+                POWER_CONTROL_UNUSABLE, f"from {self.peer} the BMC of {self.node} is out of reach: {reply.trouble}"
+            )
         if own.verdict != "yes":
-            raise PreflightRefused(f"power is not touched from {self.peer}: {own.saw}")
+            raise refusal(POWER_CONTROL_UNCONFIRMED, f"power is not touched from {self.peer}: {own.saw}")
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         return self._cut.dead_man(observer, kept)

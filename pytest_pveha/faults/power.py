@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from pytest_pveha.errors import PreflightRefused, SiteError, Unreachable
+from pytest_pveha.errors import SiteError, Unreachable
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, Reach, Undo
 from pytest_pveha.faults.means import POWER_CUT
 from pytest_pveha.faults.news import POWER_LOST
@@ -19,6 +19,7 @@ from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.identity import own_bmc
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.reachable import answering
+from pytest_pveha.terms.refusals import POWER_CONTROL_UNCONFIRMED, POWER_CONTROL_UNUSABLE, refusal
 
 BMC = 20.0
 """Seconds a BMC may take for one answer (typical 0.3–2 s; slow ones need more)."""
@@ -64,13 +65,17 @@ class PowerCut(Fault):
         try:
             reading = bmc_of(node).power_state(observer.site.clock.deadline(BMC))
         except SiteError as error:
-            raise PreflightRefused(f"the BMC of {self.node} cannot be used, so nothing was broken: {error}") from error
+            raise refusal(
+                POWER_CONTROL_UNUSABLE, f"the BMC of {self.node} cannot be used, so nothing was broken: {error}"
+            ) from error
         note_chassis(observer, self.node, reading)
         if not reading.on:
-            raise PreflightRefused(f"the BMC of {self.node} says its chassis is off already; nothing to cut")
+            raise refusal(
+                POWER_CONTROL_UNCONFIRMED, f"the BMC of {self.node} says its chassis is off already; nothing to cut"
+            )
         own = own_bmc(observer, node)
         if own.verdict != "yes":
-            raise PreflightRefused(f"power is not touched: {own.saw}")
+            raise refusal(POWER_CONTROL_UNCONFIRMED, f"power is not touched: {own.saw}")
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Let two other nodes switch the victim on, in other rooms if possible."""

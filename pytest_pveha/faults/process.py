@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from pytest_pveha.errors import PreflightRefused, SiteError
+from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, Reach, Undo
 from pytest_pveha.faults.news import CUT_OFF, FENCED, NODE_LOST, News
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
@@ -13,6 +13,7 @@ from pytest_pveha.handles.shell import quote
 from pytest_pveha.handles.units import bare
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.terms.refusals import ALREADY_DOWN, SITE_UNREADABLE, TEST_INCOMPLETE, refusal
 
 STOP = 90.0
 """Seconds a unit may take to stop: pve-ha-crm's own limit is 65, and an LRM's workers may take longer."""
@@ -48,14 +49,16 @@ class ServiceStopped(Fault):
 
     def preflight(self, observer: Observer) -> None:
         if bare(self.unit) in NEVER:
-            raise PreflightRefused(f"{self.unit} is never stopped: while it has clients that resets the machine")
+            raise refusal(
+                TEST_INCOMPLETE, f"{self.unit} is never stopped: while it has clients that resets the machine"
+            )
         node = observer.site.nodes[self.node]
         try:
             active = node.units.active(self.unit)
         except SiteError as error:
-            raise PreflightRefused(f"{self.unit} on {self.node} cannot be stopped: {error}") from error
+            raise refusal(SITE_UNREADABLE, f"{self.unit} on {self.node} cannot be stopped: {error}") from error
         if not active or not self.pid:
-            raise PreflightRefused(f"{self.unit} on {self.node} does not run; nothing to stop")
+            raise refusal(ALREADY_DOWN, f"{self.unit} on {self.node} does not run; nothing to stop")
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         return DeadMan.on_every(Undo(self.node, (quote("systemctl", "start", self.unit),)))

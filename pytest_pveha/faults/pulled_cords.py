@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from pytest_pveha.errors import HarmSeen, PreflightRefused, WrongMachine
+from pytest_pveha.errors import HarmSeen, WrongMachine
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, Reach
 from pytest_pveha.faults.mains import has_mains, note_bmc, switch_on, without_mains
 from pytest_pveha.faults.news import POWER_LOST
@@ -18,6 +18,7 @@ from pytest_pveha.observe.life import answers
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.operator import LOOK, NOBODY, ask_operator
 from pytest_pveha.observe.reachable import answering
+from pytest_pveha.terms.refusals import ALREADY_DOWN, INVENTORY_INCOMPLETE, POWER_CONTROL_UNUSABLE, refusal
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,8 +60,9 @@ class CordPulled(Fault):
         """
         node = observer.site.nodes[self.node]
         if node.operator is None:
-            raise PreflightRefused(
-                f"no operator can pull the power cable of {self.node}; add nodes.{self.node}.operator"
+            raise refusal(
+                INVENTORY_INCOMPLETE,
+                f"no operator can pull the power cable of {self.node}; add nodes.{self.node}.operator",
             )
         place = "" if node.room == node.name else f" (room: {node.room})"
         text = f"go to {self.node}{place}, find ALL its power cables, touch nothing yet, and say when you stand there."
@@ -69,12 +71,15 @@ class CordPulled(Fault):
     def preflight(self, observer: Observer) -> None:
         node = observer.site.nodes[self.node]
         if not answers(observer, node):
-            raise PreflightRefused(f"{self.node} is silent already, so no operator is asked to pull its power cable")
+            raise refusal(
+                ALREADY_DOWN, f"{self.node} is silent already, so no operator is asked to pull its power cable"
+            )
         chassis = note_bmc(observer, node)
         if chassis not in ("on", "none"):
-            raise PreflightRefused(
+            raise refusal(
+                POWER_CONTROL_UNUSABLE,
                 f"the BMC of {self.node} must say that the chassis is on, and is {chassis}; no operator is asked to "
-                f"pull its power cable"
+                f"pull its power cable",
             )
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:

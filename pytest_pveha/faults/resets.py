@@ -11,7 +11,7 @@ from __future__ import annotations
 from contextlib import suppress
 
 from pytest_pveha.clock import SECOND, Instant
-from pytest_pveha.errors import PreflightRefused, ProtocolError, RuledOut, SiteError, Unreachable
+from pytest_pveha.errors import ProtocolError, RuledOut, SiteError, Unreachable
 from pytest_pveha.faults.fault import DeadMan, Undo
 from pytest_pveha.faults.mains import outlets_on
 from pytest_pveha.faults.repairs import note_repair
@@ -23,6 +23,7 @@ from pytest_pveha.observe.boots import boot_time
 from pytest_pveha.observe.identity import own_bmc
 from pytest_pveha.observe.life import answers
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.terms.refusals import POWER_CONTROL_UNCONFIRMED, POWER_CONTROL_UNUSABLE, refusal
 
 MEMBERS = "/etc/pve/.members"
 """The membership as pmxcfs shows it."""
@@ -57,7 +58,7 @@ def reset_by_others(observer: Observer, name: str, kept: str) -> DeadMan:
     if victim.bmc is not None:
         command = victim.bmc.from_a_node(f"{kept}.secret", site.clock.deadline(BMC))
         if not command.reset:
-            raise PreflightRefused(f"the BMC of {name} knows no reset, so no other node could reset it")
+            raise refusal(POWER_CONTROL_UNUSABLE, f"the BMC of {name} knows no reset, so no other node could reset it")
         reset, status, secret = _tried(*command.reset), command.status, command.secret
     elif way is not None and way.off:
         on, reads = way.at(f"{kept}.secret")
@@ -107,7 +108,7 @@ def check_reset(observer: Observer, node: Node) -> None:
             f"no commands ({SYSRQ})"
         )
     if why:
-        raise PreflightRefused(f"{node.name} could not be reset: {why}")
+        raise refusal(POWER_CONTROL_UNCONFIRMED, f"{node.name} could not be reset: {why}")
 
 
 def takes_sysrq(observer: Observer, node: Node) -> bool:

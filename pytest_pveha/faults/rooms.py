@@ -11,7 +11,7 @@ from ipaddress import ip_address, ip_network
 from typing import Literal
 
 from pytest_pveha.clock import READ, Instant
-from pytest_pveha.errors import PartlyUndone, PreflightRefused, SiteError
+from pytest_pveha.errors import PartlyUndone, SiteError
 from pytest_pveha.faults import rules
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, GuestLoss, QuorumLoss, Reach, Undo
 from pytest_pveha.faults.mains import (
@@ -60,6 +60,7 @@ from pytest_pveha.observe.beside import ask_beside
 from pytest_pveha.observe.ceph_map import ASK, told_by
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.reachable import answering
+from pytest_pveha.terms.refusals import NO_SPARE_PATH, WRONG_TARGET, refusal
 
 MON_PORTS = (3300, 6789)
 """Where Ceph's mons listen (Ceph's documentation, "Network Configuration Reference")."""
@@ -248,7 +249,7 @@ class FeedCut(Fault):
 
     def preflight(self, observer: Observer) -> None:
         if not self.nodes:
-            raise PreflightRefused(f"no node hangs on feed {self.feed} alone: nothing of it can be switched off")
+            raise refusal(WRONG_TARGET, f"no node hangs on feed {self.feed} alone: nothing of it can be switched off")
         for name in self.nodes:
             MainsCut(name).preflight(observer)
 
@@ -495,10 +496,11 @@ class SwitchLoss(Fault):
         rings = dict(self.ring)
         for name in self.nodes:
             if not rings.get(name) or set(range(len(rings[name]))) <= set(self.links):
-                raise PreflightRefused(
+                raise refusal(
+                    NO_SPARE_PATH,
                     f"{len(self.links)} of {len(rings.get(name, ()))} corosync links of {name} go over {self.switch} "
                     f"alone: without it every node would be by itself, all would lose quorum, and the site would reset "
-                    f"itself; give corosync a link over another switch"
+                    f"itself; give corosync a link over another switch",
                 )
             check_addresses(name, rings[name])
         if self.device:
@@ -597,9 +599,10 @@ def outward_only(hosts: Iterable[str]) -> tuple[str, ...]:
 def seen_to_fail(switch: str, links: Sequence[int], *, device: bool) -> None:
     """Raise PreflightRefused if no part of the cluster depends on that switch."""
     if not links and not device:
-        raise PreflightRefused(
+        raise refusal(
+            WRONG_TARGET,
             f"nothing of the cluster goes over {switch} alone: neither a corosync link nor the quorum device, "
-            f"so it could not be seen to fail"
+            f"so it could not be seen to fail",
         )
 
 
@@ -608,9 +611,10 @@ def carried_elsewhere(observer: Observer, switch: str, nodes: Sequence[str], lin
     for name in nodes:
         links_of_node = corosync.links(observer.site.nodes[name])
         if not any(number not in links and all(peers.values()) for number, peers in links_of_node.items()):
-            raise PreflightRefused(
+            raise refusal(
+                NO_SPARE_PATH,
                 f"no corosync link of {name} but those over {switch} is up to every node: without it the node "
-                f"would be cut off"
+                f"would be cut off",
             )
 
 

@@ -14,7 +14,7 @@ from functools import partial
 from typing import NoReturn
 
 from pytest_pveha.clock import READ, SECOND
-from pytest_pveha.errors import PreflightRefused, RuledOut, SiteError, UsageError
+from pytest_pveha.errors import RuledOut, SiteError, UsageError
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, Reach, Undo
 from pytest_pveha.faults.network import SOON, everybody
 from pytest_pveha.faults.safety.ring_guard import RingGuard
@@ -37,6 +37,7 @@ from pytest_pveha.passes import one_pass
 from pytest_pveha.record.kinds import NicLoad
 from pytest_pveha.terms.finding import carrying
 from pytest_pveha.terms.left_out import NOT_APPLICABLE
+from pytest_pveha.terms.refusals import NETWORK_NOT_FILLED, refusal
 
 MIGRATION, STORAGE = "migration", "storage"
 
@@ -286,4 +287,4 @@ def _refusing(network: str) -> Iterator[None]:
 
 
 def _refuse(network: str, why: str) -> NoReturn:
-    raise PreflightRefused(f"the {network} network can't be filled: {why}")
+    raise refusal(NETWORK_NOT_FILLED, f"the {network} network can't be filled: {why}")

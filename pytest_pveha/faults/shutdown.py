@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from pytest_pveha.clock import READ, SECOND
-from pytest_pveha.errors import PreflightRefused, SiteError
+from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, Reach
 from pytest_pveha.faults.ha_requests import request
 from pytest_pveha.faults.news import BOOTS, POWER_LOST, News
@@ -26,6 +26,7 @@ from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.boots import boot_time
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.progress import STALLED, migrations
+from pytest_pveha.terms.refusals import ALREADY_DOWN, SITE_CHANGING, SITE_UNREADABLE, refusal
 from pytest_pveha.terms.tasks import MIGRATIONS
 
 IN_SERVICE = frozenset({"online", "maintenance"})
@@ -153,16 +154,20 @@ def _ready(observer: Observer, name: str) -> None:
     """Raise PreflightRefused unless the node is up, and HA says so."""
     view = observer.look()
     if view.manager is None:
-        raise PreflightRefused(f"the HA manager cannot be asked, so nothing was broken: {view.trouble}")
+        raise refusal(SITE_UNREADABLE, f"the HA manager cannot be asked, so nothing was broken: {view.trouble}")
     state = view.manager.nodes.get(name)
     if state not in IN_SERVICE:
-        raise PreflightRefused(f"HA calls {name} {state or 'unknown'}; what its policy does begins with a node online")
+        raise refusal(
+            ALREADY_DOWN, f"HA calls {name} {state or 'unknown'}; what its policy does begins with a node online"
+        )
     try:
         state_of_systemd = system.state(observer.site.nodes[name])
     except SiteError as error:
-        raise PreflightRefused(f"whether {name} goes down could not be told, so nothing was broken: {error}") from error
+        raise refusal(
+            SITE_UNREADABLE, f"whether {name} goes down could not be told, so nothing was broken: {error}"
+        ) from error
     if state_of_systemd == system.STOPPING:
-        raise PreflightRefused(f"{name} is going down already; wait until it is back")
+        raise refusal(SITE_CHANGING, f"{name} is going down already; wait until it is back")
 
 
 def _going_down(observer: Observer, name: str, boot_id: str) -> Answer:

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import NoReturn
 
 from pytest_pveha.clock import READ
-from pytest_pveha.errors import PreflightRefused, RuledOut, SiteError, UsageError
+from pytest_pveha.errors import RuledOut, SiteError, UsageError
 from pytest_pveha.faults import shaping
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, QuorumLoss, Reach, Undo
 from pytest_pveha.faults.network import KNET, SOON, check_addresses, everybody, spare
@@ -27,6 +27,7 @@ from pytest_pveha.inventory.people import Consent
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import one_pass
+from pytest_pveha.terms.refusals import LEFT_OVER, SITE_UNREADABLE, refusal
 
 TOLERATED_LOSS = 2.0
 """Per cent that a link may lose if another one is up. Without another none is tolerated: by default knet's ping timeout
@@ -115,7 +116,7 @@ class SlowNetwork(Fault):
             if missing:
                 _rule_out(f"the kernel of {name} lacks {', '.join(missing)}")
             if ours:
-                _refuse(f"{name} has the device {ours[0]} of another fault; end that one, or type `pveha heal`")
+                raise refusal(LEFT_OVER, f"{name} has the device {ours[0]} of another fault; end that one first")
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Let every node remove its own filters and device."""
@@ -333,11 +334,7 @@ def _refusing() -> Iterator[None]:
     try:
         yield
     except SiteError as error:
-        _refuse(str(error))
-
-
-def _refuse(why: str) -> NoReturn:
-    raise PreflightRefused(f"corosync's network can't be slowed: {why}")
+        raise refusal(SITE_UNREADABLE, f"corosync's network can't be slowed: {error}") from error
 
 
 def _rule_out(why: str) -> NoReturn:

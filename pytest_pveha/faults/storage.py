@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from pytest_pveha.clock import READ
-from pytest_pveha.errors import PreflightRefused, RuledOut
+from pytest_pveha.errors import RuledOut
 from pytest_pveha.faults import rules
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, GuestLoss, Reach, Undo
 from pytest_pveha.faults.network import Partition, check_free, everybody, none_left, remove_rules
@@ -21,6 +21,7 @@ from pytest_pveha.inventory import parse_duration
 from pytest_pveha.inventory.people import Consent
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.terms.refusals import ALREADY_DOWN, refusal
 
 MARGIN = 5.0
 """Seconds that must remain between the nodes' own undo and the first request that fails."""
@@ -153,12 +154,13 @@ class StorageCut(Undone, Fault):
             # a node may use only some of a SAN's portals
             if self.servers and not any(storages.reaches(observer.site.nodes[name], *one) for one in self.servers):
                 server, port = self.servers[0]
-                raise PreflightRefused(
+                raise refusal(
+                    ALREADY_DOWN,
                     f"{name} does not reach {server}, port {port}, the server of storage {self.storage}, before "
-                    f"anything is broken"
+                    f"anything is broken",
                 )
         if dead := [f"{path} on {node}" for node, path in paths_now(observer, self.disks) if not path.works]:
-            raise PreflightRefused(f"the path {dead[0]} is down already; look at `multipath -ll` there")
+            raise refusal(ALREADY_DOWN, f"the path {dead[0]} is down already; look at `multipath -ll` there")
 
     def _check_patience(self) -> None:
         if self.gives_up is not None and self.undone_by + MARGIN >= self.gives_up:

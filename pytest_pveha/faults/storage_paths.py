@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from pytest_pveha.clock import READ
-from pytest_pveha.errors import PreflightRefused, RuledOut, SiteError
+from pytest_pveha.errors import RuledOut, SiteError
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, GuestLoss, Reach
 from pytest_pveha.faults.network import check_free, everybody
 from pytest_pveha.faults.news import News
@@ -24,6 +24,7 @@ from pytest_pveha.inventory.people import Consent
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.operator import LOOK, ask_operator
+from pytest_pveha.terms.refusals import ALREADY_DOWN, INVENTORY_INCOMPLETE, NO_SPARE_PATH, WRONG_TARGET, refusal
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,17 +76,19 @@ class StoragePathLoss(Undone, Fault):
                 if not (lost := [path for path in lun.working if self._takes(name, path)]):
                     continue
                 if not lun.device:
-                    raise PreflightRefused(
+                    raise refusal(
+                        NO_SPARE_PATH,
                         f"{name} uses {lun} without multipath, so the loss of {lost[0]} may stop its requests; put it "
-                        f"on a multipath device"
+                        f"on a multipath device",
                     )
                 if len(lost) == len(lun.working):
-                    raise PreflightRefused(
+                    raise refusal(
+                        NO_SPARE_PATH,
                         f"{lost[0]} is the last working path of {lun} on {name}; look at `multipath -ll` there, and "
-                        f"repair or add another path"
+                        f"repair or add another path",
                     )
         if dead := [f"{path} on {node}" for node, path in paths_now(observer, self.disks) if not path.works]:
-            raise PreflightRefused(f"the path {dead[0]} is down already; look at `multipath -ll` there")
+            raise refusal(ALREADY_DOWN, f"the path {dead[0]} is down already; look at `multipath -ll` there")
 
     def _takes(self, node: str, path: Path) -> bool:
         return path.is_cut_with(self.servers) or (node, path.device) in self.failed
@@ -115,7 +118,7 @@ def storage_path_loss(
     to_port = [(name, path) for name, _, path in storage.paths(among) if path.port == link.port]
     lost = [(name, path) for name, path in to_port if link.carries(path)]
     if not lost:
-        raise PreflightRefused(f"{', '.join(among)} has no path to {link.port} of storage {storage.name}")
+        raise refusal(WRONG_TARGET, f"{', '.join(among)} has no path to {link.port} of storage {storage.name}")
     portals = {path.session.portal if path.session and path.session.filtered else None for _, path in lost}
     servers = tuple(filter(None, portals)) if None not in portals and lost == to_port else ()
     nodes, disks = tuple(dict.fromkeys(name for name, _ in lost)), tuple((name, path.device) for name, path in lost)
@@ -180,19 +183,20 @@ class StorageFailover(Fault):
         storage = served(site, self.storage, lambda: site.clock.deadline(READ), machine=True)
         for node, lun in ((node, lun) for node, luns in storage.all_luns.items() for lun in luns):
             if dead := [path for path in lun.paths if not path.works]:
-                raise PreflightRefused(
+                raise refusal(
+                    ALREADY_DOWN,
                     f"the path {dead[0]} of {lun} is down on {node}, and may be the one to the other controller; look "
-                    f"at `multipath -ll` there"
+                    f"at `multipath -ll` there",
                 )
             if not lun.device and len(lun.paths) > 1:
-                raise PreflightRefused(f"{node} uses {lun} without multipath, so it can't change to another path")
+                raise refusal(NO_SPARE_PATH, f"{node} uses {lun} without multipath, so it can't change to another path")
         if storage.gives_up is not None and storage.gives_up < outage:
             raise RuledOut(
                 f"a failover of {self.storage} may take {outage:g} s (storages.{self.storage}.failover.outage), but "
                 f"after {storage.gives_up:g} s {storage.gives_up_by}: guests would get errors and go read-only"
             )
         if (health := site.storage_health.get(self.storage)) and (trouble := health.trouble(site.clock)):
-            raise PreflightRefused(f"storage {self.storage} isn't healthy, so it is not failed over: {trouble}")
+            raise refusal(ALREADY_DOWN, f"storage {self.storage} isn't healthy, so it is not failed over: {trouble}")
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Arm nothing: no node may command the storage."""
@@ -272,7 +276,9 @@ def storage_failover(faults: Faults, storage: Served, *, at_most: str = "10 min"
     """
     nodes, means = everybody(faults.run, "a storage").names, faults.run.site.failovers.get(storage.name)
     if means is None:
-        raise PreflightRefused(f"nobody can fail storage {storage.name} over; add storages.{storage.name}.failover")
+        raise refusal(
+            INVENTORY_INCOMPLETE, f"nobody can fail storage {storage.name} over; add storages.{storage.name}.failover"
+        )
     disks = tuple((node, path.device) for node, _, path in storage.paths())
     in_use = tuple((node, path.device) for node, _, path in storage.paths() if path.in_use)
     site = faults.run.site

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from ipaddress import ip_address, ip_network
 
-from pytest_pveha.errors import PreflightRefused, SiteError
+from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, QuorumLoss, Reach
 from pytest_pveha.faults.mains import note_bmc
 from pytest_pveha.faults.news import LINK_LOST, News
@@ -22,6 +22,13 @@ from pytest_pveha.inventory import parse_duration
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.operator import LOOK, NOBODY, ask_operator
+from pytest_pveha.terms.refusals import (
+    CUTS_US_OFF,
+    INVENTORY_INCOMPLETE,
+    POWER_CONTROL_UNUSABLE,
+    SITE_UNREADABLE,
+    refusal,
+)
 
 DOWN, UP = "down", "up"
 
@@ -71,8 +78,9 @@ class SwitchPulled(Fault):
             PreflightRefused: the inventory names no operator, or they aren't ready in time.
         """
         if self.switch not in observer.site.switch_operators:
-            raise PreflightRefused(
-                f"no operator can take switch {self.switch} off the network; add switches.{self.switch}.operator"
+            raise refusal(
+                INVENTORY_INCOMPLETE,
+                f"no operator can take switch {self.switch} off the network; add switches.{self.switch}.operator",
             )
         text = (
             f"go to switch {self.switch}, find its power and ALL its cables to nodes and other switches, note where "
@@ -85,9 +93,10 @@ class SwitchPulled(Fault):
         carried_elsewhere(observer, self.switch, self.nodes, self.links)
         self._way_in_stays(observer)
         if silent := [name for name in self.bmcs if note_bmc(observer, observer.site.nodes[name]) == "silent"]:
-            raise PreflightRefused(
+            raise refusal(
+                POWER_CONTROL_UNUSABLE,
                 f"the BMC of {', '.join(silent)}, behind switch {self.switch}, is silent already; no operator is asked "
-                f"to touch it"
+                f"to touch it",
             )
 
     def _way_in_stays(self, observer: Observer) -> None:
@@ -100,13 +109,14 @@ class SwitchPulled(Fault):
             try:
                 at = observer.site.nodes[name].way().at
             except SiteError as error:
-                raise PreflightRefused(f"over which switch we reach {name} cannot be told: {error}") from error
+                raise refusal(SITE_UNREADABLE, f"over which switch we reach {name} cannot be told: {error}") from error
             over = [f"link {link}" for link in self.links if ring.get(name, ())[link : link + 1] == (at,)]
             over += [network for network, cidr in inside.items() if ip_address(at) in cidr]
             if over:
-                raise PreflightRefused(
+                raise refusal(
+                    CUTS_US_OFF,
                     f"we reach {name} at {at}, which is {over[0]}, over switch {self.switch} alone: without it what "
-                    f"happens could be neither seen nor undone; give `nodes.{name}.address` on another network"
+                    f"happens could be neither seen nor undone; give `nodes.{name}.address` on another network",
                 )
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:

@@ -26,6 +26,7 @@ from pytest_pveha.errors import PreflightRefused, PvehaError
 from pytest_pveha.record.healer import LOG
 from pytest_pveha.record.open_runs import state_home
 from pytest_pveha.record.private import private_file
+from pytest_pveha.terms.refusals import NO_SUPERVISOR, refusal
 
 _MODULE = "pytest_pveha.healing.supervisor"
 _JENKINS = re.compile(r"(?:JENKINS|HUDSON)_(?:\w+_)?COOKIE|BUILD_ID|BUILD_TAG")
@@ -83,9 +84,10 @@ class Supervisor:
 
     def _refusal(self, what: str) -> PreflightRefused:
         said = self._log.read_text(encoding="utf-8", errors="replace").splitlines()
-        return PreflightRefused(
+        return refusal(
+            NO_SUPERVISOR,
             f"the supervisor {what}{f' ({said[-1]})' if said else ''}. Nothing would heal the site if this run were "
-            f"killed, so no fault is injected; read {self._log}, and run again"
+            f"killed, so no fault is injected; read {self._log}, and run again",
         )
 
     def dismiss(self) -> None:

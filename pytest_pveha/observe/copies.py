@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from pytest_pveha.clock import READ, Instant
-from pytest_pveha.errors import NotMet, PreflightRefused, SiteError
+from pytest_pveha.errors import NotMet, SiteError
 from pytest_pveha.handles import guest_process
 from pytest_pveha.handles.agent import AgentAway
 from pytest_pveha.handles.backups import Backup
@@ -19,6 +19,7 @@ from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.finding import carrying, define
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.refusals import COPY_NOT_ISOLATED, RESTORE_DENIED, refusal
 
 _DISK = re.compile(r"(?:scsi|virtio|sata|ide|mp)\d+|rootfs")
 NO_AGENT = "No QEMU guest agent configured"
@@ -134,9 +135,10 @@ def restored(copy: RestoredCopy) -> Condition:
             return no(f"the restore to {copy.sid} runs: {progress[:100]}")
         why = next((line for line in reversed(log) if not _AFTERMATH.search(line)), progress)
         if _NOT_ALLOWED.search(f"{last.ended} {why}"):
-            raise PreflightRefused(
+            raise refusal(
+                RESTORE_DENIED,
                 f"PVE refused the restore to {copy.sid} to our API token, which says nothing about the backup: "
-                f"{last.ended[:200]}: {why[:200]}"
+                f"{last.ended[:200]}: {why[:200]}",
             )
         failed = RESTORE_FAILED(copy.of.sid, f"{last.ended[:200]}: {why[:200]}", copy=copy.sid)
         raise carrying(NotMet(failed.text, failed.details), failed)
@@ -213,11 +215,15 @@ def keep_apart(observer: Observer, copy: RestoredCopy) -> None:
     settings = settings_of(observer, copy)
     if drop := hazards(settings):
         if refused := [key for key in drop if key.partition(".")[0] in _REFUSED]:
-            raise PreflightRefused(f"{copy.sid} has {', '.join(refused)}, which no tool takes away; it is not started")
+            raise refusal(
+                COPY_NOT_ISOLATED, f"{copy.sid} has {', '.join(refused)}, which no tool takes away; it is not started"
+            )
         site.copies.drop(copy.sid, site.nodes[copy.node], tuple(drop), deadline(READ))
         settings = settings_of(observer, copy)
     if trouble := reaches(observer, copy, settings):
-        raise PreflightRefused(f"{copy.sid} is not started, for it would not be kept apart: {'; '.join(trouble)}")
+        raise refusal(
+            COPY_NOT_ISOLATED, f"{copy.sid} is not started, for it would not be kept apart: {'; '.join(trouble)}"
+        )
 
 
 def reaches(observer: Observer, copy: RestoredCopy, settings: Mapping[str, str]) -> list[str]:

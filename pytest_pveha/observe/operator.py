@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import CantTell, PreflightRefused, StopAsked
+from pytest_pveha.errors import CantTell, StopAsked
 from pytest_pveha.handles.rack_operator import RackOperator
 from pytest_pveha.observe.answer import Answer, cant_tell, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.terms.refusals import NO_OPERATOR, refusal
 
 NOBODY = RackOperator("the operator", "", 900.0)
 """The operator of a node for which the inventory names none."""
@@ -41,15 +42,16 @@ def ask_operator(
         if said is None:
             return cant_tell("no answer yet")
         if said.word == "refuse":
-            raise PreflightRefused(f"{said.user} refuses ({step}: {text})")
+            raise refusal(NO_OPERATOR, f"{said.user} refuses ({step}: {text})")
         return yes(f"{said.user} says {said.word}")
 
     try:
         wait_until(Condition(f"{operator.who} answers to {step}", answered), seconds, observer)
     except CantTell:
-        raise PreflightRefused(
+        raise refusal(
+            NO_OPERATOR,
             f"{operator} gave no answer in {seconds:g} s ({step}: {text}); answer on the terminal, or with "
-            f"`pveha answer RUN {step}` in another one of the same user on this machine"
+            f"`pveha answer RUN {step}` in another one of the same user on this machine",
         ) from None
     finally:
         questions.drop(step)

@@ -7,11 +7,12 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from pytest_pveha.clock import SECOND, Clock
-from pytest_pveha.errors import PreflightRefused, SiteError
+from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.rack_operator import RackOperator
 from pytest_pveha.record.journal import Write
 from pytest_pveha.record.kinds import AnswerLine, AskLine, Note
 from pytest_pveha.record.operator_questions import WORDS, Desk, Question, Said, Word, login
+from pytest_pveha.terms.refusals import NO_UNDO, refusal
 
 COMES_UP = 300.0
 """Seconds after an answer in which a machine or its BMC answers again."""
@@ -82,9 +83,10 @@ class Questions:
         question = contact.desk.ask(step, text, operator.who)
         if not contact.keep(question, None) and harmful:
             self.drop(step)
-            raise PreflightRefused(
+            raise refusal(
+                NO_UNDO,
                 f"no majority of the nodes takes down that {operator} is asked ({step}), so who heals from another "
-                f"machine would not know of it; nobody was asked. Repair SSH to the nodes, or make room in /var"
+                f"machine would not know of it; nobody was asked. Repair SSH to the nodes, or make room in /var",
             )
         AskLine(step, text, operator.who, within).write_to(self._write)
         now = self._clock.now().mono

@@ -7,12 +7,13 @@ from datetime import UTC, datetime
 from typing import NoReturn
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import CantTell, NotMet, PreflightRefused, SiteError, StopAsked
+from pytest_pveha.errors import CantTell, NotMet, SiteError, StopAsked
 from pytest_pveha.handles.cluster import BackupJob
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.kinds import Note
+from pytest_pveha.terms.refusals import TOO_LATE, refusal
 from pytest_pveha.terms.tasks import BACKUP
 
 APPEARS = 120.0
@@ -82,9 +83,10 @@ def wait_for_backups(
 
 
 def _refuse(backup: str) -> NoReturn:
-    raise PreflightRefused(
+    raise refusal(
+        TOO_LATE,
         f"{backup} would run during this test, and after it the window is too short; run the test in the next one, or "
-        "move the job"
+        "move the job",
     )
 
 

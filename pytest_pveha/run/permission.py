@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import PreflightRefused, UnsafeTarget
+from pytest_pveha.errors import UnsafeTarget
 from pytest_pveha.faults.fault import Fault, Reach
 from pytest_pveha.inventory import InventoryFile, consent_refusal
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.run.stop_requests import WINDOW_END, time_for_tests
 from pytest_pveha.scenario.destructive_marker import Declared
+from pytest_pveha.terms.refusals import TEST_INCOMPLETE, TOO_LATE, refusal
 
 UNSAID = (
     "consent: the test does not say what it breaks, so nobody can have agreed to it; "
@@ -51,10 +52,11 @@ class Permission:
         """
         left = self.left
         if left is not None and takes > left:
-            raise PreflightRefused(
+            raise refusal(
+                TOO_LATE,
                 f"it takes about {takes / 60:.0f} min until all is healed, and the consent ends in "
                 f"{(left + WINDOW_END) / 60:.0f} min, of which the last {WINDOW_END / 60:.0f} are kept for healing; "
-                "run it in the next window"
+                "run it in the next window",
             )
 
     def allow(self, fault: Fault, target: str) -> None:
@@ -99,18 +101,20 @@ class Permission:
         if self._inventory.simulated or (self._declared is not None and self._declared.site_reset):
             return
         if reach.lasting_quorum_loss:
-            raise PreflightRefused(
+            raise refusal(
+                TEST_INCOMPLETE,
                 "this fault takes the quorum away, which can reset more than its victim, and the test does not say so; "
-                "add site_reset=True to its mark destructive, and have consent.site_reset granted"
+                "add site_reset=True to its mark destructive, and have consent.site_reset granted",
             )
         if reach.site_wide:
-            raise PreflightRefused(
+            raise refusal(
+                TEST_INCOMPLETE,
                 "this fault takes more than one node away, or could, and the test does not say so; "
-                "add site_reset=True to its mark destructive, and have consent.site_reset granted"
+                "add site_reset=True to its mark destructive, and have consent.site_reset granted",
             )
 
     def _refuse(self, family: str | None, target: str | None) -> None:
-        refusal = consent_refusal(
+        why = consent_refusal(
             self._inventory,
             now=LiveClock().utc(),
             cluster_name=self._cluster,
@@ -120,8 +124,8 @@ class Permission:
             site_reset=self._declared is not None and self._declared.site_reset,
             combined=self._declared is not None and self._declared.combined,
         )
-        if refusal:
-            raise UnsafeTarget(refusal)
+        if why:
+            raise UnsafeTarget(why)
 
     def _refuse_unsaid(self) -> None:
         if not (self._declared and self._declared.breaks) and not self._inventory.simulated:

@@ -97,6 +97,7 @@ from pytest_pveha.scenario.scenario import Scenario
 from pytest_pveha.sim_client.process import Embedded, start_or_attach
 from pytest_pveha.terms.finding import Finding, carrying, in_words
 from pytest_pveha.terms.placement import Placement
+from pytest_pveha.terms.refusals import LEFT_OVER, RUN_ENDED, refusal
 from pytest_pveha.terms.updates import WATCH
 
 ARRIVES = 600.0
@@ -349,11 +350,11 @@ class Run:
         assert self._hold is not None
         self._hold.take()
         if self._over:
-            raise PreflightRefused(f"the campaign has ended before this test: {self._over}")
+            raise refusal(RUN_ENDED, f"the campaign has ended before this test: {self._over}")
         if (why := self.stop_asked()) is not None:
             raise StopAsked(f"stopped: {why}; nothing more is broken")
         if self.dirty:
-            raise PreflightRefused("an earlier test left the site dirty; type `pveha heal` first")
+            raise refusal(LEFT_OVER, "an earlier test left the site dirty; type `pveha heal` first")
         self._permission.refuse_late(takes)
         wait_for_backups(self.observer, takes, self._permission.left, self.stop_asked)
         self.guard.takes = takes

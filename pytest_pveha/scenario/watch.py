@@ -8,7 +8,7 @@ from dataclasses import replace
 from pathlib import PurePosixPath
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import CantTell, NotMet, PreflightRefused, SiteError, UsageError
+from pytest_pveha.errors import CantTell, NotMet, SiteError, UsageError
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.handles.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.node import Node
@@ -40,6 +40,7 @@ from pytest_pveha.scenario.objectives import Default, Objectives
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.placement import Placement
+from pytest_pveha.terms.refusals import ALREADY_DOWN, refusal
 
 BEFORE_FAULT = 5.0
 """Least seconds of fast probing before a test's first fault. The slowest probe is asked twice in that time."""
@@ -231,9 +232,10 @@ class Watch:
             try:
                 wait_until(answering(waited_for), MEMBER_BOOTS, self._observer)
             except (NotMet, CantTell) as error:
-                raise PreflightRefused(
+                raise refusal(
+                    ALREADY_DOWN,
                     f"a service's member isn't back from the last fault, so the next one wasn't injected: "
-                    f"{error.last_seen}; check that it starts with its node (`onboot`)"
+                    f"{error.last_seen}; check that it starts with its node (`onboot`)",
                 ) from error
 
     def for_an_update(self) -> None:

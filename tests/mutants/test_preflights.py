@@ -465,7 +465,10 @@ ELSEWHERE = {
     ),
     "storage_paths.py:storage_failover": f"{SAN}::test_a_failover_that_would_do_harm_is_refused",
     "ceph_load.py:preflight": "tests/daemons/test_ceph_load.py::test_every_end_removes_the_image",
-    "slow_network.py:_refuse": "tests/sim/test_slow_networks.py::test_a_slow_network_is_refused",
+    **dict.fromkeys(
+        ("slow_network.py:preflight", "slow_network.py:_refusing"),
+        "tests/sim/test_slow_networks.py::test_a_slow_network_is_refused",
+    ),
     "slow_network.py:_rule_out": f"{DESIGN}::test_what_the_design_rules_out_is_not_applicable",
     "resets.py: it has no bmc, pdu or operator": f"{UNIT}::test_a_node_that_nothing_could_reset_is_not_broken",
     "saturation.py:_refuse": "tests/mutants/test_planted_defects.py::test_the_defect_is_caught_and_named",
@@ -582,7 +585,7 @@ class Raised:
         return file == self.where and any(words in part for part in self.words)
 
 
-REFUSING = {"PreflightRefused", "RuledOut", "UnsafeTarget", "SiteBusy", "SiteDirty"}
+REFUSING = {"refusal", "PreflightRefused", "RuledOut", "UnsafeTarget", "SiteBusy", "SiteDirty"}
 BEFORE = (
     "faults",
     "scenario",
@@ -611,7 +614,7 @@ def refusals() -> list[Raised]:
                     continue
                 name = node.exc.func
                 if isinstance(name, ast.Name) and name.id in REFUSING:
-                    found.append(Raised(file.name, function.name, _words(node.exc.args[0])))
+                    found.append(Raised(file.name, function.name, _words(node.exc.args[-1])))
     return found
 
 

@@ -78,7 +78,7 @@ def test_a_stale_lock_refuses_only_the_tests_of_its_node() -> None:
     ("site", "defect", "test", "code"),
     [
         pytest.param("backups", "restore-key-missing", "test_restored_beside_itself and 101", "restore-no-key"),
-        pytest.param("", "bmc-cables-swapped", "test_power_loss_of_one_node and other-1", "refused"),
+        pytest.param("", "bmc-cables-swapped", "test_power_loss_of_one_node and other-1", "power-control-unconfirmed"),
     ],
 )
 def test_the_plan_knows_what_a_fault_itself_refuses(site: str, defect: str, test: str, code: str) -> None:

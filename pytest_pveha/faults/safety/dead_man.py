@@ -16,7 +16,7 @@ from functools import partial
 from typing import Any
 
 from pytest_pveha.clock import SECOND, Clock, Deadline
-from pytest_pveha.errors import HealFailed, PreflightRefused, ProtocolError, SiteError
+from pytest_pveha.errors import HealFailed, ProtocolError, SiteError
 from pytest_pveha.faults.fault import DeadMan, Undo
 from pytest_pveha.handles.bmc import NOT_INSTALLED
 from pytest_pveha.handles.node import UPTIME, Node, uptime_of
@@ -24,6 +24,7 @@ from pytest_pveha.handles.shell import into, quote
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.units import acted_for_good
 from pytest_pveha.record.operator_questions import WORDS, Question, Said, is_step
+from pytest_pveha.terms.refusals import NO_UNDO, refusal
 
 STORE = "/var/lib/pveha"
 ABOUT = "run.json"
@@ -140,9 +141,10 @@ class DeadMen:
             except SiteError as error:
                 trouble.append(str(error))
         if len(done) <= half:
-            raise PreflightRefused(
+            raise refusal(
+                NO_UNDO,
                 f"a copy of what must be undone lies on {len(done)} of {len(self._site.nodes)} nodes, which is no "
-                f"majority, so nothing was broken: {'; '.join(trouble)}"
+                f"majority, so nothing was broken: {'; '.join(trouble)}",
             )
         return done
 
@@ -214,14 +216,16 @@ class DeadMen:
                 except SiteError as error:
                     trouble.append(str(error))
         if needed and not armed:
-            raise PreflightRefused(
+            raise refusal(
+                NO_UNDO,
                 f"no dead-man would undo {fault} if we died, so nothing was broken: "
-                f"{'; '.join(trouble) or 'there is no other node that could'}"
+                f"{'; '.join(trouble) or 'there is no other node that could'}",
             )
         if len(armed) < needed:
-            raise PreflightRefused(
+            raise refusal(
+                NO_UNDO,
                 f"{needed} nodes must be able to undo {fault} if we died, and only {', '.join(armed)} would, so "
-                f"nothing was broken: {'; '.join(trouble)}"
+                f"nothing was broken: {'; '.join(trouble)}",
             )
         return Armed(tuple(armed), seconds, lasting)
 

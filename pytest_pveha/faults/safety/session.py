@@ -16,7 +16,6 @@ from pytest_pveha.errors import (
     NoEffect,
     NotMet,
     PartlyUndone,
-    PreflightRefused,
     SiteError,
     StopAsked,
     Unnamed,
@@ -44,6 +43,7 @@ from pytest_pveha.record.kinds import (
     FaultPlan,
     Note,
 )
+from pytest_pveha.terms.refusals import NO_UNDO, refusal
 
 EFFECT = 60.0
 """Seconds within which a fault must be seen to take effect: BMCs act within 6 s, and corosync drops a node within 8."""
@@ -235,9 +235,10 @@ def _all_acted(name: str, armed: Armed | None, fired: Sequence[Fired]) -> None:
     """Raise PreflightRefused if a dead-man didn't act."""
     idle = sorted(set(armed.nodes if armed else ()) - {dead_man.node for dead_man in fired})
     if idle:
-        raise PreflightRefused(
+        raise refusal(
+            NO_UNDO,
             f"the dead-man of {', '.join(idle)} did not undo {name} by itself, as it must if we die; it was undone "
-            f"from here, and nothing that lasts longer is made"
+            f"from here, and nothing that lasts longer is made",
         )
 
 

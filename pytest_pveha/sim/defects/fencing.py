@@ -27,7 +27,7 @@ def _last_bmc_is(site: Site, **changes: Any) -> None:
     "the management network is down or filtered from where the run stands",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node",
     verdict="not proven",
-    finds="refused",
+    finds="power-control-unusable",
 )
 def bmc_unreachable(site: Site) -> None:
     site.replace("bmc_answers", lambda answers, node, peer: False)
@@ -53,7 +53,7 @@ def bmc_unreachable_from_one_node(site: Site) -> None:
     "two patch cables or two DHCP reservations were exchanged in the rack",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="not proven",
-    finds="refused",
+    finds="power-control-unconfirmed",
 )
 def bmc_cables_swapped(site: Site) -> None:
     site.replace("machine_behind_bmc", lambda node, peer: site.after_node(node))

@@ -44,7 +44,7 @@ def operator_leaves_second_cord(site: Site) -> None:
     "the pager is in the other jacket, or the number in the inventory is old",
     caught_by="suites/nodes/test_physical_power_cut.py::test_physical_power_cut[other-1]",
     verdict="not proven",
-    finds="refused",
+    finds="operator-declined",
     naming=("cord-pulled-1-ready",),
     site="operator",
     long=True,

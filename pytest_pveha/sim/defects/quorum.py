@@ -304,7 +304,7 @@ def short_loss_resets(site: Site) -> None:
         Catch(
             "suites/quorum/test_quorum_loss.py::test_short_loss_of_quorum_resets_nobody",
             "not proven",
-            finds="refused",
+            finds="undo-not-assured",
             naming=("pve1", "pve2", "pve3"),
             long=True,
         ),

@@ -31,7 +31,7 @@ def corosync_drowned_by_migrations(site: Site) -> None:
     "its switch hangs on an old uplink",
     caught_by=_MIGRATION,
     verdict="not proven",
-    finds="refused",
+    finds="network-not-filled",
     naming=("pve3", "of 10000 Mbit/s"),
 )
 def uplink_slower_than_nic(site: Site) -> None:

@@ -1,0 +1,160 @@
+"""Why a fault refuses itself: one code for each thing that the administrator can do about it.
+
+The interlock's objections have their own codes, in ``faults/safety/objections``.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final
+
+from pytest_pveha.errors import PreflightRefused, printable
+from pytest_pveha.terms.finding import Code, carrying, define
+
+
+def refusal(code: Code, message: str) -> PreflightRefused:
+    """Return the error that refuses a fault. Its finding has the message as its headline, and the code's remedy."""
+    return carrying(PreflightRefused(message), replace(code(message=message), headline=printable(message)))
+
+
+def _reason(name: str, meaning: str, remedy: str) -> Code:
+    return define(name, meaning, remedy, "unsafe")
+
+
+# --- the site's state
+
+SITE_UNREADABLE: Final = _reason(
+    "site-unreadable",
+    "a node or the API didn't answer a question that comes before the fault",
+    "Run “pveha check” to see which node or privilege is out of reach. If it finds nothing, run the failed command on "
+    "the node as the inventory's SSH user",
+)
+ALREADY_DOWN: Final = _reason(
+    "already-down",
+    "something that the test needs in working order is already down",
+    "Bring it back into service, and repeat the test",
+)
+SITE_CHANGING: Final = _reason(
+    "site-changing",
+    "somebody else is working on the part that the test would break",
+    "Find out who is at work there, and repeat the test when they have finished",
+)
+LEFT_OVER: Final = _reason(
+    "left-over",
+    "an earlier fault has left something behind",
+    "Run “pveha heal”, and remove by hand what is still there",
+)
+NO_SPARE_PATH: Final = _reason(
+    "no-spare-path",
+    "no other link, bond member or storage path would take over",
+    "Repair or add a second one, and set up the bond or multipath so that it takes over; or waive the test",
+)
+WATCHDOG_UNARMED: Final = _reason(
+    "watchdog-unarmed",
+    "the node's watchdog isn't armed, so nothing would fence the node",
+    "Start an HA guest on the node, and check `systemctl status watchdog-mux pve-ha-lrm` there",
+)
+NETWORK_SHARED: Final = _reason(
+    "network-shared",
+    "the network that would be cut also carries traffic that the test must not cut",
+    "Give that traffic a network of its own, or waive the test",
+)
+ADDRESS_UNKNOWN: Final = _reason(
+    "corosync-address-unknown",
+    "corosync.conf has a name that doesn't resolve to one IP address",
+    "Write IP addresses into /etc/pve/corosync.conf, and raise config_version",
+)
+NETWORK_NOT_FILLED: Final = _reason(
+    "network-not-filled",
+    "the nodes can't send each other enough traffic to fill the network",
+    "Allow SSH between the nodes on that network, and measure its throughput with `iperf3`",
+)
+
+# --- the inventory and the test
+
+INVENTORY_INCOMPLETE: Final = _reason(
+    "inventory-incomplete",
+    "the inventory lacks something that the fault needs",
+    "Add that key to the inventory, or waive the test",
+)
+INVENTORY_DIFFERS: Final = _reason(
+    "inventory-differs",
+    "the inventory describes a network differently than the site has it",
+    "Compare `networks` and `switches` in the inventory with `ip address` on the nodes, and correct the inventory",
+)
+POWER_CONTROL_UNUSABLE: Final = _reason(
+    "power-control-unusable",
+    "a BMC or PDU doesn't respond, or can't do what the fault needs",
+    "Check its cable, its address and login in the inventory, and that this machine and the nodes reach it",
+)
+POWER_CONTROL_UNCONFIRMED: Final = _reason(
+    "power-control-unconfirmed",
+    "a BMC or outlet may belong to another machine than the node",
+    "Compare the BMC's address in the inventory with `ipmitool lan print` on the node, and the outlets with its power "
+    "cables",
+)
+WRONG_TARGET: Final = _reason(
+    "wrong-target",
+    "the test's target doesn't have the part that the fault breaks",
+    "Give the test another target, or waive it",
+)
+TEST_INCOMPLETE: Final = _reason(
+    "test-incomplete",
+    "a test of yours doesn't declare, install or order its faults as they need it",
+    "Correct the test; docs/how-to/extend.md has examples",
+)
+
+# --- restores
+
+NO_BACKUP: Final = _reason(
+    "restore-no-backup", "the guest has no backup to restore", "Add the guest to a backup job, and let that run"
+)
+NO_FREE_ID: Final = _reason(
+    "restore-no-id",
+    "no VMID is free for the restored copy",
+    "Widen backup.restore.ids in the inventory, or remove the guests that use these VMIDs",
+)
+RESTORE_DENIED: Final = _reason(
+    "restore-denied",
+    "our API token may not restore this backup",
+    "Give the token the privileges that “pveha check” lists. If only root@pam may restore it, do that by hand and "
+    "waive the test",
+)
+COPY_NOT_ISOLATED: Final = _reason(
+    "restore-not-isolated",
+    "the restored copy would share a disk, a device or the network with the original",
+    "Remove that setting from the guest and back it up again, or restore it by hand and waive the test",
+)
+
+# --- the run
+
+NO_UNDO: Final = _reason(
+    "undo-not-assured",
+    "the nodes couldn't undo the fault by themselves if this run were killed",
+    "Check on each node that SSH works, that /var has room, and that `systemd-run --on-active=1 true` runs its timer",
+)
+NO_SUPERVISOR: Final = _reason(
+    "supervisor-ended",
+    "the process that heals the site after a killed run isn't running",
+    "Read its log in the run's folder, check this machine's memory, and run again",
+)
+CUTS_US_OFF: Final = _reason(
+    "way-in-cut",
+    "this machine reaches a node through what the fault would cut",
+    "Run the tests from a machine that reaches every node directly, over another network",
+)
+NO_OPERATOR: Final = _reason(
+    "operator-declined",
+    "the operator refused a step, or didn't answer",
+    "Agree on a time with the operator, and repeat the test",
+)
+TOO_LATE: Final = _reason(
+    "window-too-short",
+    "the test wouldn't be healed before the consent's window ends",
+    "Run it in the next window, or have a longer one granted",
+)
+RUN_ENDED: Final = _reason(
+    "run-ended",
+    "the run stopped injecting faults before this test",
+    "Remove what stopped it, then run the rest with --pveha-continue",
+)
