@@ -80,7 +80,9 @@ class SimulatedGuest(Block):
     memory_used: Size | None = None
     """How much of that it uses. Default: 90 % for a VM, 25 % for a container."""
     state: Literal["started", "stopped", "disabled", "ignored"] = "started"
-    """Requested HA state."""
+    """Requested HA state. Without HA, `stopped` means that it doesn't run."""
+    template: bool = False
+    """It is a template, which never runs and isn't under HA."""
     max_restart: Annotated[int, Field(ge=0, le=1000)] | None = None
     """Attempts to restart it on its node. Default: 1."""
     max_relocate: Annotated[int, Field(ge=0, le=1000)] | None = None
@@ -241,6 +243,8 @@ class Simulator(Block):
     """Network bonds on every node."""
     vxlan_vnets: tuple[Interface, ...] = ()
     """VNets of an SDN zone of type VXLAN. No guest uses them."""
+    link_speed: Annotated[int, Field(ge=100, le=400_000)] | None = None
+    """Mbit/s of every NIC, which a node's migrations share. Default: NICs report 10,000, and slow no migration."""
     migration_bandwidth: Size = 1000 * 2**20
     """Speed of each migration, per second. A lower one shows as the datacenter's ``bwlimit``."""
     pdus: bool = False
@@ -299,8 +303,9 @@ def simulator_spec(inventory: Inventory, folder: Path = Path()) -> dict[str, Any
                 "kind": kind_,
                 "name": (guest and guest.name) or play.name or f"{kind_}{number}",
                 "node": play.node or preferred or names[index % len(names)],
-                "ha": play.ha and (guest is None or guest.ha),
-                "onboot": play.onboot,
+                "ha": play.ha and not play.template and (guest is None or guest.ha),
+                "onboot": play.onboot and not play.template,
+                "template": play.template,
                 "boot_seconds": play.boot_seconds or simulator.guest_boot_seconds,
                 "memory_bytes": play.memory or simulator.guest_memory,
                 "used_bytes": play.memory_used,
@@ -335,6 +340,7 @@ def simulator_spec(inventory: Inventory, folder: Path = Path()) -> dict[str, Any
         "storages": storages_spec(simulator.storages),
         "replication": replication_spec(simulator.replication),
         "migration_mib": simulator.migration_bandwidth / 2**20,
+        "link_mbit": simulator.link_speed,
         "token_lacks": list(simulator.token_lacks),
         "token_acl": [[path, list(held)] for path, held in simulator.token_acl.items()],
         "defects": [
@@ -434,7 +440,7 @@ def simulated_bmc(simulator: Simulator, node: str) -> SimulatedBmc:
 
 def _ha_of(play: SimulatedGuest) -> dict[str, Any]:
     return {
-        "state": play.state,
+        "state": "stopped" if play.template else play.state,
         "start_seconds": play.start_seconds,
         "max_restart": play.max_restart,
         "max_relocate": play.max_relocate,

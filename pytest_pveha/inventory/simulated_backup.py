@@ -29,6 +29,8 @@ class SimulatedBackup(Block):
     """The backups are encrypted, and the cluster has the key."""
     age: PositiveDuration = 6 * 3600.0
     """Age of each guest's newest backup at the start."""
+    job_after: PositiveDuration | None = None
+    """Time from the start until a daily job backs up all guests. Default: there is no job."""
     speed: Size = 200 * 2**20
     """Restore speed per second."""
     space: Size = 500 * 2**30
@@ -53,6 +55,7 @@ def backup_spec(inventory: Inventory, play: SimulatedBackup) -> dict[str, Any] |
         "files": play.files,
         "encrypted": play.encrypted,
         "age_hours": play.age / 3600,
+        "job_seconds": play.job_after,
         "speed_mib": play.speed / 2**20,
         "space_bytes": play.space,
         "token_lacks": list(play.token_lacks),

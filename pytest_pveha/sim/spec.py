@@ -158,6 +158,7 @@ class GuestSpec:
     """Seconds that its application takes to answer."""
     memory_bytes: int = 2 * GIB
     used_bytes: int | None = field(default=None, kw_only=True)
+    template: bool = field(default=False, kw_only=True)
     cpus: int = 1
     probes: int = 1
     tls: tuple[int, ...] = ()
@@ -315,6 +316,8 @@ class BackupSpec:
     encrypted: bool = False
     age_hours: float = 6.0
     """The age of each guest's newest backup when the site begins; there are two older ones, a day apart."""
+    job_seconds: float | None = field(default=None, kw_only=True)
+    """Seconds until the daily backup job first runs; None: there is no job."""
     speed_mib: float = 200.0
     """The speed of a restore, MiB a second."""
     space_bytes: int = 500 * GIB
@@ -404,7 +407,9 @@ class SiteSpec:
     """Storages besides those of every site: ``local``, ``local-lvm``, and a shared one if none is listed."""
     replication: tuple[ReplicationSpec, ...] = ()
     migration_mib: float = MIGRATION_MIB
-    """The speed of the migration network, MiB a second."""
+    """The speed of each migration, MiB a second."""
+    link_mbit: int | None = field(default=None, kw_only=True)
+    """The speed of every NIC, which a node's migrations share; None: the NICs slow no migration."""
     token_lacks: tuple[str, ...] = ()
     """Privileges that the API token lacks."""
     token_acl: tuple[tuple[str, tuple[str, ...]], ...] = ()

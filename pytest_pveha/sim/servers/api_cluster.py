@@ -91,7 +91,7 @@ def _guest_resource(facts: Facts, guest: Guest) -> dict[str, Any]:
         "netout": 0,
         "node": facts.view.config_nodes[guest.vmid],
         "status": "running" if running else "stopped",
-        "template": 0,
+        "template": int(guest.spec.template),
         "type": kind,
         "uptime": int(uptime),
         "vmid": guest.vmid,

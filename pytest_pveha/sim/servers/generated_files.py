@@ -74,7 +74,7 @@ def _written(facts: Facts, path: str) -> str | None:
     if (text := mounts.content(facts, path)) is not None:
         return text
     if re.fullmatch(r"/sys/class/net/[^/]+/speed", path):
-        return f"{SPEED}\n"
+        return f"{facts.world.spec.link_mbit or SPEED}\n"
     if path.startswith(FOLDER):
         return bonding(facts, path)
     if match := re.fullmatch(r"/(?:var/)?run/qemu-server/(\d+)\.pid", path):

@@ -11,6 +11,7 @@ from pytest_pveha.sim.servers.facts import Facts
 from pytest_pveha.sim.spec import BondSpec
 from pytest_pveha.sim.world import sans
 from pytest_pveha.sim.world.ceph.wires import CARDS
+from pytest_pveha.sim.world.traffic import SPEED
 
 FOLDER = "/proc/net/bonding/"
 _MODES = {
@@ -151,9 +152,10 @@ def _told(facts: Facts, bond: BondSpec) -> str:
 
 def _slave(facts: Facts, bond: BondSpec, member: str, *, lacp: bool) -> str:
     up = facts.world.bonds.up(facts.node, member)
+    speed = f"{facts.world.spec.link_mbit or SPEED} Mbps" if up else "Unknown"
     text = (
         f"Slave Interface: {member}\nMII Status: {'up' if up else 'down'}\n"
-        f"Speed: {'10000 Mbps' if up else 'Unknown'}\nDuplex: {'full' if up else 'Unknown'}\nLink Failure Count: 0\n"
+        f"Speed: {speed}\nDuplex: {'full' if up else 'Unknown'}\nLink Failure Count: 0\n"
         f"Permanent HW addr: {_hardware(facts, bond, member)}\nSlave queue ID: 0\n"
     )
     if lacp:

@@ -80,6 +80,7 @@ def _from_spec(world: Core, guest: Guest) -> dict[str, str]:
             "ostype": "debian",
             "rootfs": f"{storage}:subvol-{vmid}-disk-0,{size}",
             "swap": "0",
+            **({"template": "1"} if guest.spec.template else {}),
             "unprivileged": "1",
         }
     disk = f"{storage}:vm-{vmid}-disk-0,{size}"
@@ -98,6 +99,7 @@ def _from_spec(world: Core, guest: Guest) -> dict[str, str]:
         **(parts if guest.spec.disk_bytes else {}),
         "serial0": "socket",
         "smbios1": f"uuid={_uuid('smbios', vmid)}",
+        **({"template": "1"} if guest.spec.template else {}),
         "vga": "none",
         "vmgenid": _uuid("vmgenid", vmid),
     }

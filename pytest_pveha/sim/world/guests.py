@@ -33,6 +33,8 @@ _UNIT_ENDS = {
 }
 """Why a container ended → what systemd says of its unit, whose main process is lxc-start."""
 _MIB = 1 << 20
+_PAYLOAD = 0.94e6 / 8
+"""Bytes a second that TCP carries for each Mbit/s."""
 _REPORTS = 10.0
 """Seconds between two lines of a migration's log."""
 _AGENT = 0.6
@@ -63,6 +65,8 @@ class GuestActs:
         self.start_refused: Callable[[Guest], str | None] = lambda guest: None
         """Returns why a guest that is being restored can't start; the restores set it."""
         self._rng = world.rng("guests")
+        self._sending: dict[str, list[tuple[Task, float]]] = {}
+        """Node → its migrations, each with the second at which the NIC has sent its data."""
 
     def start(self, guest: Guest, node: Node, user: str, ended: Ended, by: By) -> Task:
         """Start the guest on the node; call ``ended`` with whether that worked."""
@@ -226,33 +230,42 @@ class GuestActs:
             self._world.on(node, 1.0, lambda: self._move_failed(move), f"{guest.sid} cannot move")
             return task
         if node.name not in guest.processes:
-            seconds = self._rng.uniform(0.3, 0.7) + self._disk_seconds(guest, target)
+            seconds = self._rng.uniform(0.3, 0.7) + self._send(move, self._disk_bytes(guest, target))
             self._world.on(node, seconds, lambda: self._arrive(move), f"{guest.sid} moves")
             return task
-        seconds = self._rng.uniform(5.5, 8.5) + self._disk_seconds(guest, target) + self._memory_seconds(guest)
-        self._world.on(node, seconds, lambda: self._switch(move), f"{guest.sid} moves")
-        self._report(move, 0.0)
+        sending = self._send(move, self._disk_bytes(guest, target) + guest.spec.memory_bytes)
+        self._world.on(node, self._rng.uniform(5.5, 8.5) + sending, lambda: self._switch(move), f"{guest.sid} moves")
+        self._report(move, 0.0, sending)
         return task
 
-    def _report(self, move: _Move, seconds: float) -> None:
+    def _report(self, move: _Move, seconds: float, sending: float) -> None:
         """Log how much the VM has sent (wording: qemu-server 9.2.6, QemuMigrate.pm, which does so each second)."""
         if move.task.endtime is not None:
             return
-        speed, total = self._world.spec.migration_mib, move.guest.spec.memory_bytes / _MIB
         if seconds:
+            total = move.guest.spec.memory_bytes / _MIB
+            speed = total / sending
             amounts = f"{seconds * speed / 1024:.1f} GiB of {total / 1024:.1f} GiB"
             move.task.log.append(f"migration active, transferred {amounts} VM-state, {speed:.1f} MiB/s")
-        if seconds + _REPORTS < self._disk_seconds(move.guest, move.target) + self._memory_seconds(move.guest):
-            later = seconds + _REPORTS
-            self._world.on(move.node, _REPORTS, lambda: self._report(move, later), f"{move.guest.sid} sends memory")
+        if (later := seconds + _REPORTS) < sending:
+            what = f"{move.guest.sid} sends memory"
+            self._world.on(move.node, _REPORTS, lambda: self._report(move, later, sending), what)
 
-    def _memory_seconds(self, guest: Guest) -> float:
-        return guest.spec.memory_bytes / (self._world.spec.migration_mib * _MIB)
+    def _send(self, move: _Move, size: int) -> float:
+        """Return the seconds until so many bytes are sent. A node's NIC serves its migrations in their order."""
+        spec, now = self._world.spec, self._world.timeline.now / SECOND
+        seconds = size / (spec.migration_mib * _MIB)
+        if spec.link_mbit is None or not size:
+            return seconds
+        others = [(task, sent) for task, sent in self._sending.get(move.node.name, ()) if task.endtime is None]
+        sent = max([now, *(sent for _, sent in others)]) + size / (spec.link_mbit * _PAYLOAD)
+        self._sending[move.node.name] = [*others, (move.task, sent)]
+        return max(seconds, sent - now)
 
-    def _disk_seconds(self, guest: Guest, target: str) -> float:
+    def _disk_bytes(self, guest: Guest, target: str) -> int:
         if self._storages.of(guest).shared or (guest.vmid, target) in self._replication.copies:
-            return 0.0  # with a copy on the target, only later changes are sent
-        return guest.spec.disk_bytes / (self._world.spec.migration_mib * _MIB)
+            return 0  # with a copy on the target, only later changes are sent
+        return guest.spec.disk_bytes
 
     def _why_not_there(self, guest: Guest, node: Node, there: Node) -> str | None:
         if refusal := self._world.points.ask("migration_error", "", guest, node, there):

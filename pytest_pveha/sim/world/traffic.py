@@ -107,7 +107,7 @@ class Traffic:
         for node in nodes:
             kernel = self.kernels[node.name]
             for nic in {stream.nic for stream in kernel.streams}:
-                rate = self._world.points.ask("throughput", _FULL * SPEED, node, nic)
+                rate = self._world.points.ask("throughput", _FULL * (self._world.spec.link_mbit or SPEED), node, nic)
                 kernel.sent[nic] = kernel.sent.get(nic, 0.0) + rate * 1e6 / 8 * seconds
             for other in nodes:
                 for link in range(self._world.spec.links) if other is not node else ():

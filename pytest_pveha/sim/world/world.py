@@ -14,6 +14,7 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.defects import Site, plant
 from pytest_pveha.sim.spec import MIGRATION_MIB, BmcSpec, GroupSpec, RuleSpec, SiteSpec
 from pytest_pveha.sim.timeline import Timeline
+from pytest_pveha.sim.world import backup_job
 from pytest_pveha.sim.world.bmcs import BmcLogin
 from pytest_pveha.sim.world.bonds import Bonds
 from pytest_pveha.sim.world.canaries import Canaries
@@ -92,6 +93,8 @@ class World(Hosting):
         if self.ceph is not None:
             self.ceph.begin()
         self.pbs.begin()
+        if spec.backup is not None and spec.backup.job_seconds is not None:
+            backup_job.schedule(self, spec.backup.job_seconds)
         self.points.tell("started")
 
     # questions of servers and defects

@@ -1,0 +1,49 @@
+"""A daily backup job. Each node backs up its guests in one task, one after the other, and locks each meanwhile.
+
+Source: pve-manager 9.2, PVE/VZDump.pm. The datastore doesn't get the new backups.
+"""
+
+from __future__ import annotations
+
+from pytest_pveha.clock import SECOND
+from pytest_pveha.sim.world.core import Core
+from pytest_pveha.sim.world.model import Node
+from pytest_pveha.sim.world.pbs import DAY
+
+EACH = 40.0
+"""Seconds for the incremental backup of one guest."""
+
+
+def schedule(world: Core, seconds: float) -> None:
+    """Let the job run after so many seconds, and then once a day."""
+    world.backup_jobs["backup-daily"] = world.spec.epoch_utc + world.timeline.now / SECOND + seconds
+
+    def begin() -> None:
+        world.truth("backup_job", {})
+        schedule(world, DAY)
+        for node in world.nodes.values():
+            if node.running:
+                _back_up(world, node)
+
+    world.timeline.after(seconds, begin, "the backup job begins")
+
+
+def _back_up(world: Core, node: Node) -> None:
+    task = world.open_task(node, "vzdump", "", "root@pam")
+    world.log(node, "pvescheduler", f"<root@pam> starting task {task.upid}", task.pid)
+    waiting = [guest for guest in world.guests.values() if guest.config_node == node.name]
+
+    def step() -> None:
+        if not waiting:
+            world.close_task(task, "OK")
+            return
+        guest = waiting.pop(0)
+        guest.lock = "backup"
+
+        def done() -> None:
+            guest.lock = ""
+            step()
+
+        world.on(node, EACH, done, f"{guest.sid} is backed up")
+
+    step()
