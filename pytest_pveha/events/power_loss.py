@@ -103,6 +103,8 @@ def power_loss(
     run.expect(homes.reached(lost), topic="homes")
     if before.replicated:
         run.expect(replication.synced(before.replicated, trigger=True), topic="replicas")
+        if spared := guests.replicas_of(before.spared, at_least=0):  # their jobs to that node have failed meanwhile
+            run.expect(replication.synced(spared, trigger=True), topic="replicas")
     run.expect(ha.answering(guests))
     return before
 

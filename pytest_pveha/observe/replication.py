@@ -23,8 +23,8 @@ from pytest_pveha.terms.placement import seen_name
 _SCHEDULER = 60
 """Seconds between two rounds of pvescheduler (pve-manager, PVE/Service/pvescheduler.pm)."""
 
-_SOON = 15 * 60 + _SCHEDULER
-"""Seconds for which we wait for a job's own schedule. Jobs with Proxmox's default, ``*/15``, are never triggered."""
+_USUAL = 15 * 60 + _SCHEDULER
+"""Seconds within which a job with Proxmox's default schedule, ``*/15``, begins."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,7 +148,7 @@ def synced(replicas: Replicas, *, trigger: bool = False) -> Condition:
     """Each guest's jobs have run well since the first question, so the replicas have what it wrote until then.
 
     Args:
-        trigger: run each job once out of schedule, unless it is due soon.
+        trigger: run each job once out of schedule, unless it is due in the scheduler's next round.
     """
     first: list[float] = []
 
@@ -173,7 +173,7 @@ def synced(replicas: Replicas, *, trigger: bool = False) -> Condition:
                     continue
                 # the command waits for the guest's lock, which a run of any of its jobs holds
                 idle = not any(other.running for other in mine)
-                if trigger and idle and 0 < job.last_try <= since and not 0 < job.next_sync <= now + _SOON:
+                if trigger and idle and 0 < job.last_try <= since and not 0 < job.next_sync <= now + _SCHEDULER:
                     replication.run_soon(node, job.id, observer.site.clock.deadline(READ))
                 if not job.fail_count and any(other.running for other in jobs):  # a node runs one job at a time
                     queued.append(f"job {job.id} on {node.name} is running, or waits for one that is")
@@ -185,5 +185,5 @@ def synced(replicas: Replicas, *, trigger: bool = False) -> Condition:
         return cant_tell("; ".join(queued)) if queued else yes("every job has run well since")
 
     return Condition(
-        "every guest was replicated again", ask, limit=2 * _SOON + progress.STALLED, progress=progress.Replications()
+        "every guest was replicated again", ask, limit=2 * _USUAL + progress.STALLED, progress=progress.Replications()
     )

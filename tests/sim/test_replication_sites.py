@@ -56,9 +56,10 @@ def test_readiness_compares_schedule_and_rpo(schedules: tuple[str, ...], allowed
     assert check.ask(observer).verdict == verdict
 
 
-def test_rare_jobs_are_triggered_once_and_each_replica_has_its_own_time() -> None:
+@pytest.mark.parametrize("schedule", ["weekly", "7/15"])
+def test_jobs_are_triggered_once_and_each_replica_has_its_own_time(schedule: str) -> None:
     """The wait doesn't depend on the schedule, and the second job of a guest runs after the first."""
-    jobs = [{"guest": "vm:101", "target": node, "schedule": "weekly", "seconds": 50.0} for node in ("pve2", "pve3")]
+    jobs = [{"guest": "vm:101", "target": node, "schedule": schedule, "seconds": 50.0} for node in ("pve2", "pve3")]
     world = small_site(
         storages=[{"name": "tank", "kind": "zfs"}],
         guests=[{"vmid": 101, "name": "svc1", "node": "pve1", "storage": "tank"}],
