@@ -14,7 +14,7 @@ from pytest_pveha.handles.backups import Backup
 from pytest_pveha.handles.ceph import Ceph, shell
 from pytest_pveha.handles.ceph.api import has_none
 from pytest_pveha.handles.replication import Replication
-from pytest_pveha.handles.storages import HOLDS_GUESTS, PBS, SERVED, Defined, Storages
+from pytest_pveha.handles.storages import PBS, SERVED, Defined, Storages
 from pytest_pveha.inventory.storage import MAX_AGE
 from pytest_pveha.terms.guest_id import GuestId
 
@@ -80,7 +80,7 @@ def backup(source: Source, draft: Draft) -> None:
             )
             ids = [first, first + _COPIES - 1]
             draft.put("backup", "restore", "ids", value=ids, guess="free numbers")
-            draft.put("backup", "restore", "storage", value=onto.name, guess="most disks of HA guests are there")
+            draft.put("backup", "restore", "storage", value=onto.name, guess="it takes disks like those of HA guests")
             line = "checksum_file: /etc/os-release  # a constant file of every guest; a larger one proves more"
             draft.lack("backup", "restore", line=line)
             draft.lack("backup", "restore", line="check_inside: true  # compare units and ports with the original's")
@@ -115,10 +115,11 @@ def _server(configured: Mapping[str, str]) -> str:
 
 
 def _for_copies(source: Source) -> Defined | None:
-    """Return the storage that most disks of HA guests are on; if possible one that takes all kinds of these guests."""
-    disks = [storage for sid in source.tested() for storage in source.disks_of(sid) if storage.content & HOLDS_GUESTS]
+    """Return a storage for new disks: if possible for all kinds of HA guests, and with most of their disks."""
+    disks = [storage for sid in source.tested() for storage in source.disks_of(sid)]
     needed = {"images" if GuestId.of(sid).is_vm else "rootdir" for sid in source.tested()}
-    return max(disks, key=lambda storage: (needed <= storage.content, disks.count(storage)), default=None)
+    fitting = [storage for storage in source.storages.values() if disks and storage.allocates]
+    return max(fitting, key=lambda one: (needed <= one.content, disks.count(one), one.type != "dir"), default=None)
 
 
 def replication(source: Source, draft: Draft) -> None:

@@ -70,6 +70,11 @@ class Defined:
         return not self.disabled and (self.type == ISCSI or (self.type == LVM and self.shared))
 
     @property
+    def allocates(self) -> bool:
+        """Return whether guests can get new disks there. Bare LUNs can't be made (pve-storage, ISCSIPlugin.pm)."""
+        return not self.disabled and bool(self.content & HOLDS_GUESTS) and self.type not in (ISCSI, "iscsidirect")
+
+    @property
     def takes_backups(self) -> bool:
         return not self.disabled and (self.type == PBS or "backup" in self.content)
 

@@ -37,3 +37,10 @@ def test_a_rehearsal_keeps_backups_apart_from_disks() -> None:
     backup = {"storage": "nas", "restore": {"ids": [9000, 9099], "storage": "nas"}}
     written = {"site": {"name": "a"}, "cluster": {"name": "a"}, "nodes": {}, "backup": backup}
     assert rehearsal(written, None)["backup"] == {**backup, "storage": "nas-backups"}
+
+
+def test_copies_are_not_restored_to_bare_luns(tmp_path: Path) -> None:
+    """Proxmox VE can't make a disk on an iSCSI storage, although the guests' disks are there."""
+    luns = FILES.replace("ct:102", "vm:102").replace("{backup: {files: true}}", "{storages: {lun: {type: iscsi}}}")
+    with undescribed(tmp_path, luns) as somebody:
+        assert load(described(somebody, "site.yml")[1]).model.backup.restore.storage == "local-lvm"
