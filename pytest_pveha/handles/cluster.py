@@ -702,7 +702,8 @@ class Cluster:
         if states:
             return all(state in ("armed", "standby") for state in states)
         lrms = [row.word("status") for row in rows if row.values.get("type") == "lrm"]
-        return True if lrms and not any("watchdog" in status for status in lrms) else None
+        unused = [row.values.get("type") for row in rows] == ["quorum"]  # HA has never had a master
+        return True if unused or (lrms and not any("watchdog" in status for status in lrms)) else None
 
     def can_disarm(self, deadline: Deadline | None = None) -> bool:
         """Return whether HA reports its fencing state, as it does since pve-ha-manager 5.1.3."""

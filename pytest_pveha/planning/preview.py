@@ -396,7 +396,7 @@ class Preview:
             ],
             details=self._config.get_verbosity() > 0,
         )
-        if self._config.getoption("--pveha-plan-consent"):
+        if self._config.getoption("--pveha-plan-consent") and any(test.declared for test in tests):
             now = LiveClock().utc().astimezone()
             whole = estimate(tests, known, seen.pace, scene).seconds  # what is refused now may be fixed by then
             only = self._config.getoption(NODE_OPTION)

@@ -9,7 +9,7 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.backups import Backups
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.handles.pbs import AUDIT, may_restore
-from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, unless, wrong, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, no, unless, wrong, yes
 from pytest_pveha.observe.backups import Listed, listed_on, newest_backups
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Check, by_subject, check
@@ -132,6 +132,8 @@ def _verified(observer: Observer) -> Answer:
         return wrong(*found)
     if hidden := _hidden(observer, seen):
         return cant_tell(hidden)
+    if not protected(observer):
+        return yes("no guest must be backed up")
     if not mine:
         return Answer("not_there", "there is no backup of a protected guest")
     if all(backup.is_file for backup in mine):
@@ -183,7 +185,7 @@ def _key(observer: Observer) -> Answer:
 def covered(observer: Observer) -> Answer:
     """Every guest that HA manages, in the inventory or not, has a backup. This needs no block ``backup``."""
     if not (managed := sorted(observer.site.cluster.wanted())):
-        return not_there()
+        return yes("no guest is under HA")
     absent, hidden = newest_backups(observer.site, managed).missing(managed)
     good = yes(f"{len(managed)} HA guests, each backed up")
     return unless(

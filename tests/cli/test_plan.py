@@ -133,6 +133,12 @@ def test_what_a_real_sites_consent_refuses(realish: Realish, project: Shell) -> 
     assert "REFUSED now: 3 of 3; nothing was touched" in done.lines
 
 
+def test_a_plan_that_breaks_nothing_prints_no_consent(project: Shell) -> None:
+    """A block without faults would make the inventory invalid."""
+    done = project.pveha("plan", "--consent", "--no-connect", "-m", "readiness", SIMULATED)
+    assert (done.code, "consent:" in done.lines) == (0, False)
+
+
 def test_the_consent_that_a_plan_needs(realish: Realish, project: Shell) -> None:
     """The printed block is complete but for who allows it; pasted, it grants the plan as soon as its window opens."""
     described = realish.describe(consent=False)

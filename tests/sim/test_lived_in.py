@@ -29,6 +29,11 @@ def test_a_cluster_that_never_had_ha_has_no_master() -> None:
     assert (manager.master, manager.timestamp, manager.nodes, manager.lrms) == ("", 0, {}, {})
 
 
+@pytest.mark.parametrize("version", ["8.4.14", "9.0.11", "9.2.10"])
+def test_ha_that_was_never_used_is_not_disarmed(version: str) -> None:
+    assert Cluster(api_of(Site(guest(101, "pve1", ha=False), version=version))).armed() is True
+
+
 def test_the_first_ha_resource_gets_a_master() -> None:
     site = Site(guest(101, "pve1", ha=False))
     site.world.pmxcfs.store.resources["vm:101"] = {"sid": "vm:101", "state": "started", "type": "vm"}
@@ -89,3 +94,30 @@ def test_a_guest_with_only_its_agent_has_no_port(tmp_path: Path) -> None:
         '- {id: "vm:103", tier: gold}\n'
     )
     assert [one["probes"] for one in simulator_spec(load(tmp_path / "site.yml").model)["guests"]] == [0, 1, 1]
+
+
+def test_a_template_is_listed_as_one() -> None:
+    site = Site(guest(101, "pve1"), guest(900, "pve1", ha=False, state="stopped", onboot=False, template=True))
+    rows = api_of(site).get("/cluster/resources", deadline=None, type="vm").value
+    assert [(row["template"], row["status"]) for row in rows] == [(0, "running"), (1, "stopped")]
+
+
+def test_the_migrations_of_a_node_share_its_link() -> None:
+    """Twice 10 GiB take 183 s at 1 Gbit/s."""
+    site = Site(*(guest(vmid, "pve1", ha=False, memory_bytes=10 * GIB) for vmid in (101, 102)), link_mbit=1000)
+    start = site.now
+    site.world.migrate_guest(101, "pve2")
+    site.world.migrate_guest(102, "pve3")
+    site.play(200)
+    assert 183 + 5 < site.during(start, "guest_migrated", vmid=102) < 183 + 10
+
+
+def test_a_backup_job_locks_one_guest_after_the_other_and_is_due_again_a_day_later() -> None:
+    site = Site(guest(101, "pve1"), guest(102, "pve1"), backup={"storage": "pbs1", "job_seconds": 100})
+    (first,) = Cluster(api_of(site)).backup_jobs()
+    site.play(150 - site.now)
+    assert [one.lock for one in site.world.guests.values()] == ["", "backup"]
+    assert {task.type for task in Cluster(api_of(site)).running_tasks()} == {"vzdump"}
+    site.play(60)
+    assert not Cluster(api_of(site)).running_tasks()
+    assert [job.begins - first.begins for job in Cluster(api_of(site)).backup_jobs()] == [86400]
