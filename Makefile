@@ -26,7 +26,8 @@ help:
 	@echo "make bench     how long it takes, and how right its figures are (some minutes)"
 	@echo "make proof     hours of checks on simulated sites: every test on healthy sites and with every planted defect,"
 	@echo "               runs killed at every step, random scenarios (SCENARIOS=$(SCENARIOS)), and measured times"
-	@echo "               against the truth; STRIKES=K/N plays every N-th case from the K-th on;"
+	@echo "               against the truth; generated healthy sites (SEEDS=$(SEEDS), PRESET=$(PRESET) or night);"
+	@echo "               STRIKES=K/N plays every N-th case from the K-th on;"
 	@echo "               the tables are in $(PROOF)/tables.md"
 	@echo "make corpus    play the demo, every planted defect and every healthy site again, and store their journals in"
 	@echo "               tests/corpus (half an hour); ONLY=NAME plays the defects and sites with that name"
@@ -86,10 +87,12 @@ bench: $(VENV)/dev.stamp
 
 PROOF := reports/proof
 SCENARIOS ?= 200
+SEEDS ?= 1-100
+PRESET ?= quick
 
 proof: $(VENV)/dev.stamp
 	@mkdir -p $(PROOF) && rm -f $(PROOF)/*.jsonl
-	@SCENARIOS=$(SCENARIOS) PROOF_TABLES=$(CURDIR)/$(PROOF) \
+	@SCENARIOS=$(SCENARIOS) SEEDS=$(SEEDS) PRESET=$(PRESET) PROOF_TABLES=$(CURDIR)/$(PROOF) \
 	$(BIN)/pytest tests -q -W error -n $(TESTERS) -m proof; status=$$?; \
 	$(BIN)/python benchmarks/tables.py $(PROOF); exit $$status
 	$(BIN)/python benchmarks/figures.py --only truth --seeds 200

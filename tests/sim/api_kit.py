@@ -49,7 +49,7 @@ class PlayedApi:
             parts = {name: unquote(part) for name, part in found.items()}
             if refusal := route.refused(self.world.access, parts):
                 raise refusal
-            node = self.world.nodes[parts.get("node", "pve1")]
+            node = self.world.nodes[parts.get("node") or next(iter(self.world.nodes))]
             texts = {name: str(value) for name, value in params.items()}
             told = route.function(Call(Facts(self.world, node), TOKEN, texts), **parts)
         except ApiError as error:

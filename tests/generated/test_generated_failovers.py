@@ -1,0 +1,33 @@
+"""The model of a failover against the simulator's HA manager, for each node of generated sites. No run is needed."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+from healthy_site import draw
+
+from pytest_pveha.failover.model import Loss
+from pytest_pveha.inventory import load, simulator_spec
+from pytest_pveha.observe.cluster_state import ClusterState
+from tests.proof import in_turn
+from tests.sim.api_kit import observer_of
+from tests.sim.ha_kit import Site
+
+
+@pytest.mark.parametrize("seed", in_turn(range(1, 301), lambda seed: seed <= 7))
+def test_guests_end_where_the_model_says(seed: int) -> None:
+    """Each HA guest restarts on one of the expected nodes. Only one that its rules leave no node stays down."""
+    spec = simulator_spec(load(Path("site.yml"), json.dumps(draw(seed).inventory()).encode()).model)
+    nodes = spec.pop("nodes")
+    for node in (node["name"] for node in nodes):
+        site = Site(described=nodes, **spec)
+        outcomes = ClusterState(observer_of(site.world).site).failover(Loss(frozenset({node})))
+        site.cut(node)
+        site.play(300)
+        for sid, outcome in outcomes.items():
+            running = site.running(int(sid.partition(":")[2]))
+            assert outcome.fate in ("restarts", "no-node", "not-ha"), outcome
+            assert {*running} <= {*outcome.nodes}, (outcome, running)
+            assert bool(running) == (outcome.fate == "restarts") or not outcome.certain, (outcome, running)

@@ -1,0 +1,67 @@
+"""Generated healthy sites are accepted, from ``pveha init`` to the second night.
+
+SEEDS=FIRST-LAST or SEEDS=N names the sites, and PRESET=quick or PRESET=night their tests. NIGHTS=1 leaves out the
+second night, and NIGHTS=0 only plans. STRIKES=K/N plays every N-th site from the K-th on.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import tempfile
+from collections.abc import Iterator
+from itertools import islice
+from pathlib import Path
+
+import pytest
+import whole_run
+from first_nights import nights, planned
+from healthy_site import Site, draw
+from properties import OF_A_NIGHT, plan_is_clear
+
+from tests.proof import share
+
+FIRST, _, LAST = os.environ.get("SEEDS", "1-100").partition("-")
+SMALL = (3, 19)
+"""Seeds of sites that are small enough for ``make test``."""
+
+
+@pytest.mark.parametrize("seed", SMALL)
+def test_a_small_site(seed: int) -> None:
+    play(seed, "quick", 2)
+
+
+@pytest.mark.proof
+@pytest.mark.parametrize("seed", share(range(int(FIRST), int(LAST or FIRST) + 1)))
+def test_any_site(seed: int) -> None:
+    play(seed, os.environ.get("PRESET", "quick"), int(os.environ.get("NIGHTS", "2")))
+
+
+def play(seed: int, preset: str, count: int) -> None:
+    """Fail with all violations, the command that repeats them, and the folder that keeps the site's files."""
+    site = draw(seed)
+    with whole_run.place() as here:
+        try:
+            found = list(dict.fromkeys(violations(site, here, preset, count)))
+        except Exception as error:
+            error.add_note(_kept(site, here, preset))
+            raise
+        if found:
+            pytest.fail("\n".join([*found, _kept(site, here, preset)]), pytrace=False)
+
+
+def violations(site: Site, here: whole_run.Place, preset: str, count: int) -> Iterator[str]:
+    """Yield the violations, up to those of the first step that doesn't end with 0."""
+    plan = planned(site, here, preset)
+    yield from plan_is_clear(plan)
+    for night in islice(nights(site, here, preset), 0 if plan.ended.returncode else count):
+        yield from (f"night {night.number}: {said}" for holds in OF_A_NIGHT for said in holds(site, plan, night))
+        if night.ended.returncode:
+            return
+
+
+def _kept(site: Site, here: whole_run.Place, preset: str) -> str:
+    folder = tempfile.mkdtemp(prefix=f"pveha-seed-{site.seed}-")
+    shutil.copytree(here.folder, folder, symlinks=True, ignore=shutil.ignore_patterns("run"), dirs_exist_ok=True)
+    again = f"SEEDS={site.seed} PRESET={preset} pytest {Path(__file__).relative_to(whole_run.ROOT)} -m proof"
+    return f"seed {site.seed}: {site}\nfiles: {folder}\nagain: {again}"
