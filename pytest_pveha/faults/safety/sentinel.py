@@ -157,6 +157,10 @@ class Sentinel:
             if fault.name == name:
                 fault.until = until
 
+    def is_overdue(self, name: str) -> bool:
+        """Return whether that fault has lasted as long as it may."""
+        return any(fault.name == name and self.site.clock.now().mono >= fault.until for fault in self._standing)
+
     def end(self, name: str) -> None:
         """Note that a fault was healed. While others are active, what it took may still be returning."""
         for fault in self._standing:

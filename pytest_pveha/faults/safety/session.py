@@ -25,7 +25,7 @@ from pytest_pveha.faults.fault import Danger, Fault, Reach, planned
 from pytest_pveha.faults.repairs import note_repair
 from pytest_pveha.faults.safety.dead_man import GRACE, Armed, DeadMen, Fired
 from pytest_pveha.faults.safety.sentinel import Sentinel
-from pytest_pveha.observe.answer import cant_tell, no
+from pytest_pveha.observe.answer import Answer, cant_tell, no
 from pytest_pveha.observe.boots import boot_time, learn_boot_times
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer, View
@@ -168,7 +168,7 @@ class Session:
             self._watch()
             with fault.watching(observer):
                 _inject(fault, name, observer)
-                _confirm(fault, name, observer, min(EFFECT, at_most))
+                _confirm(fault, name, observer, min(EFFECT, at_most), self._sentinel)
                 yield
         except BaseException as error:  # pytest.fail and Ctrl-C are no Exceptions
             body = error
@@ -275,13 +275,26 @@ def _inject(fault: Fault, name: str, observer: Observer) -> None:
     FaultInject(name, before, clock.now().mono).write_to(observer.write)
 
 
-def _confirm(fault: Fault, name: str, observer: Observer, within: float) -> None:
+def _confirm(fault: Fault, name: str, observer: Observer, within: float, sentinel: Sentinel) -> None:
+    last = cant_tell("nothing was seen")
+
+    def ask(observer: Observer) -> Answer:
+        nonlocal last
+        last = fault.took_effect(observer)
+        return last
+
+    def without_effect(answer: str, seen: str) -> NoEffect:
+        FaultEffect(name, answer, seen).write_to(observer.write)
+        return NoEffect(f"{name} took no effect, so what followed proves nothing: {seen}")
+
     try:
-        met = wait_until(Condition(f"{name} took effect", fault.took_effect), within, observer, every=0.5)
+        met = wait_until(Condition(f"{name} took effect", ask), within, observer, every=0.5)
     except (NotMet, CantTell) as error:
-        answer = "no" if isinstance(error, NotMet) else "cant_tell"
-        FaultEffect(name, answer, error.last_seen).write_to(observer.write)
-        raise NoEffect(f"{name} took no effect, so what followed proves nothing: {error.last_seen}") from error
+        raise without_effect("no" if isinstance(error, NotMet) else "cant_tell", error.last_seen) from error
+    except StopAsked as error:
+        if last.verdict == "no" and sentinel.is_overdue(name):  # a short fault's time is up before this wait ends
+            raise without_effect("no", last.saw) from error
+        raise
     FaultEffect(name, "yes", met.saw, met.low, met.high).write_to(observer.write)
 
 
