@@ -1,12 +1,14 @@
 """Fill the migration network or the storage networks for some seconds.
 
-Each node sends zeros to the next one over SSH, as a migration sends a guest's memory. So nothing new listens on a node,
-only the cluster's own keys are accepted, and TCP shares the link with the guests' storage traffic.
+Several nodes send zeros to one node over SSH, as they migrate its guests back after a failure. They offer more than its
+NIC can take, so packets queue in the switch. Nothing new listens on a node, only the cluster's own keys are accepted,
+and TCP shares the link with the guests' storage traffic.
 """
 
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
@@ -42,7 +44,7 @@ from pytest_pveha.terms.refusals import NETWORK_NOT_FILLED, refusal
 MIGRATION, STORAGE = "migration", "storage"
 
 FULL = 80.0
-"""Per cent of its speed that a NIC must send, on average from the start of the load to its end."""
+"""Per cent of its speed that a NIC must receive, on average from the start of the load to its end."""
 
 FLOWS = 1.0
 """Per cent of its speed from which the load is seen to flow."""
@@ -51,19 +53,27 @@ STREAM = 2500.0
 """Mbit/s that one SSH connection is counted on to send."""
 
 STREAMS = (2, 8)
-"""The fewest and the most connections to one address. sshd drops logins beyond ten at a time (MaxStartups)."""
+"""The fewest and the most connections of one sender. sshd drops logins beyond ten at a time (MaxStartups)."""
 
-Stream = tuple[str, str, str, bool, tuple[tuple[str, float], ...]]
-"""A node, the node that it sends to, that one's address, whether it is ``known_by_file``, and the sender's NICs on the
-way, each with its Mbit/s."""
+SENDERS = 3
+"""The most nodes that send to one address."""
+
+STAGGER = 0.5
+"""Seconds between the starts of two senders to one node, so that its sshd has let the first one in."""
+
+Nics = tuple[tuple[str, float], ...]
+"""NICs, each with its Mbit/s."""
+
+Stream = tuple[str, str, str, bool, Nics]
+"""A node, the node that it sends to, that one's address, whether it is ``known_by_file``, and its NICs on the way."""
 
 Counters = dict[str, tuple[int, dict[str, int]]]
-"""Node → when it was asked (mono ns), and the bytes that each of its links had sent."""
+"""Node → when it was asked (mono ns), and the bytes that each of its links had received."""
 
 
 @dataclass(frozen=True, slots=True)
 class Saturation(Fault):
-    """Fill a network from every node at once.
+    """Fill one node's switch port in each network, from several other nodes.
 
     Blast radius: guests' disks and migrations are slower; if corosync shares the network, all nodes may lose quorum.
     Each stream ends by itself before any watchdog could expire. Undo: end the streams.
@@ -105,7 +115,7 @@ class Saturation(Fault):
         for name, peer, address, by_file, nics in self.streams:
             if not any(speed for _, speed in nics):
                 raise RuledOut(
-                    f"{name} doesn't report the speed of its NIC to {address}, as with virtio or Open vSwitch, so "
+                    f"{peer} doesn't report the speed of its NIC with {address}, as with virtio or Open vSwitch, so "
                     f"nobody could tell when the {self.network} network is full"
                 )
             with _refusing(self.network):
@@ -136,27 +146,32 @@ class Saturation(Fault):
             )
 
     def inject(self, observer: Observer) -> None:
-        site, limit = observer.site, ("timeout", str(math.floor(self.seconds)))
-        lines: dict[str, list[ShellLine]] = {}
-        for name, peer, address, by_file, nics in self.streams:
+        site, receivers = observer.site, [peer for _, peer, *_ in self.streams]
+
+        def start(stream: Stream, late: float) -> None:
+            name, peer, address, by_file, nics = stream
+            limit = ("timeout", str(math.floor(self.seconds - late)))
             login = migration.ssh_to(peer, address, "Compression=no", "ControlPath=none", by_file=by_file)
             line = detached(quote(*limit, "nice", *login, *limit, "wc", "-c", "#", self.tag), "/dev/zero")
             wanted = math.ceil(max(speed for _, speed in nics) / STREAM)
-            lines.setdefault(name, []).extend([line] * min(max(wanted, STREAMS[0]), STREAMS[1]))
+            lines = [line] * min(max(wanted, STREAMS[0]), STREAMS[1])
+            site.clock.sleep(late)
+            site.nodes[name].act(site.clock.deadline(READ), "sh", "-c", all_of(*lines))
 
-        def start(name: str) -> None:
-            site.nodes[name].act(site.clock.deadline(READ), "sh", "-c", all_of(*lines[name]))
-
-        with ExitStack() as tasks:  # all at the same time, or the last nodes would send for too short
-            for name in lines:
-                tasks.callback(site.clock.spawn(f"load-{name}", partial(start, name)).join)
+        with ExitStack() as tasks:  # side by side, or the last nodes would send for too short
+            for number, stream in enumerate(self.streams):
+                late = STAGGER * receivers[:number].count(receivers[number])
+                tasks.callback(site.clock.spawn(f"load-{number}", partial(start, stream, late)).join)
 
     def took_effect(self, observer: Observer) -> Answer:
-        """Whether every node's NICs count the load. Whether it filled them shows at the end."""
+        """Whether all senders run, and the receivers' NICs count the load. Whether it filled them shows at the end."""
         before = self._counters(observer)
         observer.site.clock.sleep(1.0)
         observer.look()
         least = min(self._loads(before, self._counters(observer)), key=lambda load: load.share)
+        for name in dict.fromkeys(name for name, *_ in self.streams):
+            if not self._sends(observer, name):
+                return no(f"{name} doesn't send")
         return (yes if least.share >= FLOWS else no)(_in_words(least))
 
     def heal(self, observer: Observer) -> None:
@@ -166,11 +181,14 @@ class Saturation(Fault):
         site.nodes.named(self.nodes).tried(lambda node: node.act(site.clock.deadline(READ), "sh", "-c", ending))
 
     def healed(self, observer: Observer) -> Answer:
-        running = whatever_printed("pgrep", "-f", self._pattern)
         for name in self.nodes:
-            if observer.site.nodes[name].ask(observer.site.clock.deadline(READ), running).strip():
+            if self._sends(observer, name):
                 return no(f"{name} still sends")
         return yes("no node sends any more")
+
+    def _sends(self, observer: Observer, name: str) -> bool:
+        running = whatever_printed("pgrep", "-f", self._pattern)
+        return bool(observer.site.nodes[name].ask(observer.site.clock.deadline(READ), running).strip())
 
     @property
     def _pattern(self) -> str:
@@ -184,29 +202,30 @@ class Saturation(Fault):
         clock = observer.site.clock
 
         def read(node: Node) -> tuple[int, dict[str, int]]:
-            asked, sent = clock.now().mono, nic_load.sent(node, clock.deadline(READ))
-            return (asked + clock.now().mono) // 2, sent
+            asked, received = clock.now().mono, nic_load.received(node, clock.deadline(READ))
+            return (asked + clock.now().mono) // 2, received
 
         with one_pass(clock):  # so that all nodes are asked at the same time
-            return observer.site.nodes.named(self.nodes).each(read)
+            return observer.site.nodes.named(dict.fromkeys(peer for _, peer, *_ in self.streams)).each(read)
 
     def _loads(self, before: Counters, now: Counters) -> list[NicLoad]:
-        """Return the fullest NIC of each stream. A bond may send all of it over one member."""
+        """Return the fullest NIC of each way into a receiver. A switch may send all to one member of a bond."""
+        senders: dict[tuple[str, Nics], list[str]] = {}
+        for name, peer, _, _, nics in self.streams:
+            senders.setdefault((peer, nics), []).append(name)
         loads = []
-        for name, _, _, _, nics in self.streams:
-            (began, old), (ended, new) = before[name], now[name]
+        for (peer, nics), names in senders.items():
+            (began, old), (ended, new) = before[peer], now[peer]
             seconds = max(1, ended - began) / SECOND
-            lines = (
-                NicLoad(name, nic, speed, round(max(0, new.get(nic, 0) - old.get(nic, 0)) * 8 / 1e6 / seconds, 1))
-                for nic, speed in nics
-                if speed
-            )
+            rates = {nic: max(0, new.get(nic, 0) - old.get(nic, 0)) * 8 / 1e6 / seconds for nic, _ in nics}
+            lines = (NicLoad(peer, nic, speed, round(rates[nic], 1), names) for nic, speed in nics if speed)
             loads.append(max(lines, key=lambda load: load.share))
         return loads
 
 
 def _in_words(load: NicLoad) -> str:
-    return f"{load.node} sent {load.sent:.0f} of {load.speed:.0f} Mbit/s over {load.nic}"
+    senders = ", ".join(load.senders)
+    return f"{load.node} received {load.sent:.0f} of {load.speed:.0f} Mbit/s over {load.nic} from {senders}"
 
 
 @verb
@@ -222,18 +241,17 @@ def saturation(faults: Faults, network: str) -> Broken:
     with _refusing(network), one_pass(site.clock):
         wired = nodes.each(wiring)
         networks = [_migration(run.observer)] if network == MIGRATION else _storages(run.observer, wired)
-        streams = _streams(nodes, networks, wired)
+        streams = streams_in(networks, nodes, wired)
         timeouts = ring_stats.timeouts(next(iter(nodes)), site.clock.deadline(READ))
     if not streams:
         if network == MIGRATION:
             _refuse(network, "no two nodes have an address in it")
         why = "no two nodes reach a storage over an IP network, so there is none to fill"
         raise carrying(RuledOut(why), NOT_APPLICABLE(why=why))
-    senders = tuple(dict.fromkeys(stream[0] for stream in streams))
     ids, seconds = tuple(site.cluster.node_ids().items()), corosync.ring(site.cluster).undone_by
     times = timeouts.token, timeouts.ping_interval, timeouts.ping_timeout
     return run.break_with(
-        lambda tag: Saturation(tag, senders, network, streams, ids, times, seconds),
+        lambda tag: Saturation(tag, nodes.names, network, streams, ids, times, seconds),
         Saturation.kind,
         nodes.names,
         seconds - SOON,
@@ -264,18 +282,33 @@ def _storages(observer: Observer, wired: Mapping[str, Wiring]) -> list[dict[str,
     return networks
 
 
-def _streams(nodes: Nodes, networks: list[dict[str, str]], wired: Mapping[str, Wiring]) -> tuple[Stream, ...]:
-    """Return a stream from each node to the next one in each network, but only one over the same NICs."""
-    by_file = nodes.each(migration.known_by_file)
-    streams: dict[tuple[str, frozenset[str]], Stream] = {}
+def streams_in(networks: list[dict[str, str]], nodes: Nodes, wired: Mapping[str, Wiring]) -> tuple[Stream, ...]:
+    """Return streams from the fastest nodes of each network to the slowest, whose port they can fill.
+
+    A network on the same NICs as an earlier one gets none. Equally fast nodes take turns to receive, the last first.
+
+    Args:
+        networks: the nodes' addresses in each.
+    """
+
+    def nics_to(name: str, address: str) -> Nics:
+        below = nic_load.nics(wired[name], link_to(nodes[name], address))
+        return tuple((nic, nic_load.speed(nodes[name], nic)) for nic in sorted(below))
+
+    streams: list[Stream] = []
+    seen: set[tuple[str, Nics]] = set()
     for addresses in networks:
         names = [name for name in nodes.names if name in addresses]
-        for name, peer in zip(names, [*names[1:], *names[:1]], strict=True):
-            if name != peer:
-                nics = nic_load.nics(wired[name], link_to(nodes[name], addresses[peer]))
-                speeds = tuple((nic, nic_load.speed(nodes[name], nic)) for nic in sorted(nics))
-                streams.setdefault((name, nics), (name, peer, addresses[peer], by_file[peer], speeds))
-    return tuple(streams.values())
+        ports = {name: nics_to(name, addresses[names[at - 1]]) for at, name in enumerate(names) if len(names) > 1}
+        speeds = {name: max((speed for _, speed in nics), default=0.0) for name, nics in ports.items()}
+        if new := [name for name in reversed(ports) if (name, ports[name]) not in seen]:
+            busy = Counter(peer for _, peer, *_ in streams)
+            *_, peer = min((speeds[name], busy[name], at, name) for at, name in enumerate(new))
+            senders = sorted((name for name in names if name != peer), key=speeds.__getitem__, reverse=True)[:SENDERS]
+            by_file = migration.known_by_file(nodes[peer])
+            streams += [(name, peer, addresses[peer], by_file, nics_to(peer, addresses[name])) for name in senders]
+        seen.update(ports.items())
+    return tuple(streams)
 
 
 @contextmanager

@@ -1,4 +1,4 @@
-"""How fast a node's NICs can send, and how much they have sent: sysfs-class-net, ip-link(8) and tc-tbf(8)."""
+"""How fast a node's NICs are, and how much they have received: sysfs-class-net, ip-link(8) and tc-tbf(8)."""
 
 from __future__ import annotations
 
@@ -34,11 +34,11 @@ def speed(node: Node, nic: str, deadline: Deadline | None = None) -> float:
     return min(limits, default=0.0)
 
 
-def sent(node: Node, deadline: Deadline | None = None) -> dict[str, int]:
-    """Return the bytes that each link has sent."""
+def received(node: Node, deadline: Deadline | None = None) -> dict[str, int]:
+    """Return the bytes that each link has received."""
     links = rows(node, deadline, "ip", "-j", "-s", "link", "show")
     try:
-        return {link["ifname"]: int(link["stats64"]["tx"]["bytes"]) for link in links if link}
+        return {link["ifname"]: int(link["stats64"]["rx"]["bytes"]) for link in links if link}
     except (KeyError, TypeError, ValueError):
         raise ProtocolError(f"node {node.name}: `ip -j -s link show` counts no bytes") from None
 

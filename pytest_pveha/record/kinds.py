@@ -1050,7 +1050,7 @@ class RingLine(LineData):
 
 @model
 class NicLoad(LineData):
-    """What a NIC sent on average while its network was filled, and what it could have sent, in Mbit/s."""
+    """What was sent over a NIC on average while its network was filled, and the NIC's speed, in Mbit/s."""
 
     KIND = "nic.load"
 
@@ -1058,6 +1058,8 @@ class NicLoad(LineData):
     nic: str = ""
     speed: float = 0.0
     sent: float = 0.0
+    senders: Omitted[Sequence[str]] = ()
+    """The nodes that sent to this NIC. Without them the node itself sent, as in earlier versions."""
 
     @property
     def share(self) -> float:

@@ -142,8 +142,8 @@ ANSWERS: dict[str, Point] = {
     "kernel_module": _point("whether the node has that kernel module", "node", "module"),
     "ingress_qdisc": _point("ingress if the node's interface has such a qdisc; empty: none", "node", "interface"),
     "filters_reached": _point("whether packets get as far as the tc filters that a run adds on the node", "node"),
-    "throughput": _point("Mbit/s that the node can send over that NIC", "node", "nic"),
-    "queue_ms": _point("milliseconds that corosync's packets wait in a full NIC of the node", "node"),
+    "throughput": _point("Mbit/s that the node can send or receive over that NIC", "node", "nic"),
+    "queue_ms": _point("milliseconds that corosync's packets wait on their way into a full NIC of the node", "node"),
     # membership
     "token_wait_ms": _point("milliseconds since the node's corosync last had the token", "node"),
     "quorate": _point("whether the node has quorum", "node"),

@@ -2,13 +2,12 @@
 
 import pytest
 
-from pytest_pveha.faults.saturation import FULL
 from pytest_pveha.judge import fences, membership_changes, nic_load, resent_messages, token_wait, worst_latency
 
 
 @pytest.mark.destructive(blast="the network's bandwidth", expected="35 s", breaks=("saturation",))
 @pytest.mark.needs(nodes=2, target="harmless-cut")
-def test_saturated_migration_network(nodes, guests, ring, faults, run):
+def test_saturated_migration_network(nodes, guests, ring, faults, run, objectives):
     """When the migration network is full, corosync stays within its token timeout, and no node leaves."""
     duration = ring.harmless_cut()
     run.watch(guests, nodes)
@@ -17,7 +16,7 @@ def test_saturated_migration_network(nodes, guests, ring, faults, run):
         run.hold_broken(duration)
     run.hold("5 s")
 
-    run.claim(nic_load(), at_least=FULL)
+    run.claim(nic_load(), at_least=objectives.unset)
     run.claim(worst_latency(nodes), at_most=ring.token_ms)
     run.claim(token_wait(nodes), at_most=ring.token_ms)
     run.claim(resent_messages(nodes), none=True)
@@ -27,7 +26,7 @@ def test_saturated_migration_network(nodes, guests, ring, faults, run):
 
 @pytest.mark.destructive(blast="the speed of all guests' disks", expected="35 s", breaks=("saturation",))
 @pytest.mark.needs(nodes=2, storage_network=True, target="harmless-cut")
-def test_saturated_storage_networks(nodes, guests, ring, faults, run):
+def test_saturated_storage_networks(nodes, guests, ring, faults, run, objectives):
     """When the storage networks are full, corosync stays within its token timeout, and no node leaves."""
     duration = ring.harmless_cut()
     run.watch(guests, nodes)
@@ -36,7 +35,7 @@ def test_saturated_storage_networks(nodes, guests, ring, faults, run):
         run.hold_broken(duration)
     run.hold("5 s")
 
-    run.claim(nic_load(), at_least=FULL)
+    run.claim(nic_load(), at_least=objectives.unset)
     run.claim(worst_latency(nodes), at_most=ring.token_ms)
     run.claim(token_wait(nodes), at_most=ring.token_ms)
     run.claim(resent_messages(nodes), none=True)

@@ -8,6 +8,7 @@ import pytest
 from true_plan import disagreements
 
 from pytest_pveha.judge.verdict import judge
+from pytest_pveha.planning import catalogue
 from pytest_pveha.sim.defects import DEFECTS
 from tests.corpus.journals import HERE, case, cases, expected, journal, results
 from tests.mutants.test_planted_defects import CATCHES, REFUSED, REFUSED_RUN
@@ -56,6 +57,20 @@ def test_the_stored_result_of_a_defect_is_the_promised_one(name: str) -> None:
     if catch.verdict == "accepted":
         assert lines[0].startswith("verdict: accepted")
         assert ["warning", catch.finds] in (line.split()[:2] for line in lines)
+
+
+def test_every_destructive_test_is_rejected_with_a_planted_defect() -> None:
+    """A new test needs a ``Catch`` in a defect that it must notice, and `make corpus ONLY=NAME` for the journal."""
+    rejected = {
+        line.removesuffix(": rejected").partition("[")[0]
+        for name, lines in expected().items()
+        if name.startswith(("defects/", "own-tests/"))
+        for line in lines
+        if line.endswith(": rejected")
+    }
+    names = [test.id.partition("::")[2] for test in catalogue.tests() if test.declared]
+    assert len(set(names)) == len(names) > 0, "the stored results know a test only by its name"
+    assert [name for name in names if name not in rejected] == []
 
 
 def test_the_corpus_is_small() -> None:

@@ -14,16 +14,16 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from clusters import CLOCK, TOKEN, eventually, host_key
+from clusters import CLOCK, TOKEN, Cluster, eventually, host_key
 from debian_node import TOOLS, MixedCluster
 from lab import AMPLE, Lab, needs, tool
 
 from pytest_pveha.errors import HarmSeen, PreflightRefused, ProtocolError
 from pytest_pveha.faults import shaping
 from pytest_pveha.faults.fault import Fault
-from pytest_pveha.faults.saturation import FULL, Saturation
+from pytest_pveha.faults.saturation import FULL, Saturation, streams_in
 from pytest_pveha.faults.slow_network import SlowNetwork, impairment
-from pytest_pveha.handles import nic_load, ring_stats
+from pytest_pveha.handles import ring_stats
 from pytest_pveha.handles.link_latency import echoes
 from pytest_pveha.handles.ring_cards import wiring
 from pytest_pveha.observe.observer import Observer
@@ -42,21 +42,9 @@ Lines = list[dict[str, Any]]
 
 @pytest.fixture(scope="module")
 def cluster(lab: Lab, key: Path) -> Iterator[MixedCluster]:
-    """Three nodes. The first two can log in to each other, as the nodes of Proxmox VE can."""
     cluster = MixedCluster(lab, NAMES, 21, key=key)
-    for name in NAMES[:2]:
-        machine = cluster.machines[name]
-        machine.path("/etc/ssh/ssh_config").write_text("IdentityFile /etc/ssh/cluster_key\n")
-        machine.path("/etc/ssh/cluster_key").write_bytes(key.read_bytes())
-        machine.path("/etc/ssh/cluster_key").chmod(0o600)
-        for other in NAMES[:2]:
-            known = machine.path(f"/etc/pve/nodes/{other}/ssh_known_hosts")
-            known.parent.mkdir(parents=True)
-            known.write_text(f"{other} {host_key(cluster.machines[other])}\n")
     with lab.inside("controller"):
         cluster.start()
-        for name in NAMES[:2]:  # as on Proxmox VE; the host's own may keep queues short
-            cluster.machines[name].run("ip", "route", "change", "10.77.1.0/24", "dev", "eth1", "congctl", "cubic")
         yield cluster
     for machine in cluster.machines.values():
         machine.cut_power()
@@ -70,7 +58,7 @@ def patient(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @contextmanager
-def in_force(cluster: MixedCluster, fault: Fault, lines: Lines) -> Iterator[Observer]:
+def in_force(cluster: Cluster, fault: Fault, lines: Lines) -> Iterator[Observer]:
     """Take the steps of a session, and collect the journal's lines. Afterwards the cluster is whole."""
     observer = Observer(cluster.site, lambda kind, data: lines.append({"kind": kind, **data}))
     fault.preflight(observer)
@@ -207,64 +195,88 @@ def test_existing_qdiscs_stay(cluster: MixedCluster) -> None:
 # --- saturation -------------------------------------------------------------------------------------------------------
 
 
+SENDERS, RECEIVER = ("full1", "full2"), "full3"
+FAST, DEEP = "rate 50mbit latency 20ms", "rate 10mbit latency 2s"
+
+
+@pytest.fixture(scope="module")
+def peers(lab: Lab, key: Path) -> Iterator[Cluster]:
+    """Three nodes that can log in to each other, as the nodes of Proxmox VE can. An emulated CPU sends too slowly."""
+    cluster = Cluster(lab, (*SENDERS, RECEIVER), 25, key=key)
+    for machine in cluster.machines.values():
+        machine.path("/etc/ssh/ssh_config").write_text("IdentityFile /etc/ssh/cluster_key\n")
+        machine.path("/etc/ssh/cluster_key").write_bytes(key.read_bytes())
+        machine.path("/etc/ssh/cluster_key").chmod(0o600)
+        for name, other in cluster.machines.items():
+            known = machine.path(f"/etc/pve/nodes/{name}/ssh_known_hosts")
+            known.parent.mkdir(parents=True)
+            known.write_text(f"{name} {host_key(other)}\n")
+    with lab.inside("controller"):
+        cluster.start()
+        for machine in cluster.machines.values():  # as on Proxmox VE; the host's own may keep queues short
+            machine.run("ip", "route", "change", "10.77.1.0/24", "dev", "eth1", "congctl", "cubic")
+        yield cluster
+    for machine in cluster.machines.values():
+        machine.cut_power()
+
+
 @contextmanager
-def full(cluster: MixedCluster, link: int, nic: str, port: str, seconds: float = 40.0) -> Iterator[Saturation]:
-    """Yield the fault between the first two nodes, whose NICs and switch ports on that link have these tbf options."""
-    lab, rings, name = cluster.lab, dict(cluster.rings), f"eth{link + 1}"
-    places = [(cluster.machines[node].namespace, name, nic) for node in NAMES[:2]]
-    places += [(lab.switch, lab.port(node, f"ring{link}"), port) for node in NAMES[:2]]
+def full(cluster: Cluster, link: int, nic: str, port: str, seconds: float = 40.0) -> Iterator[Saturation]:
+    """Yield the fault on that link, whose NICs and switch ports have these tbf options."""
+    lab, nodes, ring = cluster.lab, cluster.site.nodes, f"ring{link}"
+    places = [(machine.namespace, f"eth{link + 1}", nic) for machine in cluster.machines.values()]
+    places += [(lab.switch, lab.port(name, ring), port) for name in cluster.machines]
     for namespace, device, options in places:
         tool("tc", "qdisc", "add", "dev", device, "root", "tbf", "burst", "32kb", *options.split(), within=namespace)
     try:
-        node = cluster.node("slow1")
-        nics = tuple((one, nic_load.speed(node, one)) for one in nic_load.nics(wiring(node), name))
-        streams = tuple((one, other, rings[other][link], True, nics) for one, other in (NAMES[:2], NAMES[1::-1]))
-        yield Saturation(TAG, NAMES[:2], "migration", streams, IDS, astuple(ring_stats.timeouts(node)), seconds)
+        addresses = {name: machine.addresses[ring] for name, machine in cluster.machines.items()}
+        streams = streams_in([addresses], nodes, nodes.each(wiring))
+        ids = tuple((name, number) for number, name in enumerate(nodes.names, 1))
+        timeouts = astuple(ring_stats.timeouts(nodes[RECEIVER]))
+        yield Saturation(TAG, nodes.names, "migration", streams, ids, timeouts, seconds)
     finally:
         for namespace, device, _ in places:
             tool("tc", "qdisc", "del", "dev", device, "root", within=namespace)
 
 
-FAST, DEEP = "rate 50mbit latency 20ms", "rate 10mbit latency 2s"
-
-
-def test_a_full_spare_link_leaves_the_margin(cluster: MixedCluster) -> None:
+def test_a_full_spare_link_leaves_the_margin(peers: Cluster) -> None:
     lines = Lines()
-    with full(cluster, 1, FAST, FAST) as fault, in_force(cluster, fault, lines) as observer:
+    with full(peers, 1, FAST, FAST) as fault, in_force(peers, fault, lines) as observer:
         hold(observer, 10)
-    loads = [line for line in lines if line["kind"] == "nic.load"]
-    print(loads)
-    assert [(load["speed"], FULL <= 2 * load["sent"] <= 102) for load in loads] == [(50, True)] * 2
+    (load,) = [line for line in lines if line["kind"] == "nic.load"]
+    print(load)
+    assert (load["node"], tuple(load["senders"]), load["speed"]) == (RECEIVER, SENDERS, 50)
+    assert FULL <= 2 * load["sent"] <= 102
     assert {line["link"] for line in lines if line["kind"] == "ring"} - {None} == {0}
 
 
-def test_a_link_that_was_not_filled_proves_nothing(cluster: MixedCluster) -> None:
+def test_a_link_that_was_not_filled_proves_nothing(peers: Cluster) -> None:
     with (
-        full(cluster, 1, FAST, "rate 10mbit latency 20ms") as fault,
+        full(peers, 1, FAST, "rate 10mbit latency 20ms") as fault,
         pytest.raises(PreflightRefused, match="of 50 Mbit/s over eth2"),
-        in_force(cluster, fault, []) as observer,
+        in_force(peers, fault, []) as observer,
     ):
         hold(observer, 3)
 
 
-def test_the_load_ends_when_corosync_queues_behind_it(cluster: MixedCluster) -> None:
-    """The switch has deep buffers, and corosync shares them."""
-    cluster.mark()
+def test_the_load_ends_when_corosync_queues_behind_it(peers: Cluster) -> None:
+    """The switch has deep buffers, and corosync shares them. All ports are as fast as the NICs, so one sender alone
+    would fill none."""
+    peers.mark()
     with (
-        full(cluster, 0, FAST, DEEP) as fault,
+        full(peers, 0, "rate 10mbit latency 20ms", DEEP) as fault,
         pytest.raises(HarmSeen) as harm,
-        in_force(cluster, fault, []) as observer,
+        in_force(peers, fault, []) as observer,
     ):
         hold(observer, 25)
     print(harm.value)
-    assert "Members left" not in cluster.log("slow1")[cluster.marks["slow1"] :]
+    assert "Members left" not in peers.log(RECEIVER)[peers.marks[RECEIVER] :]
 
 
-def test_the_load_ends_by_itself(cluster: MixedCluster) -> None:
+def test_the_load_ends_by_itself(peers: Cluster) -> None:
     """Nobody heals it, and no process of it stays on either side."""
-    with full(cluster, 1, FAST, FAST, seconds=4) as fault:
-        fault.inject(cluster.observer)
-        assert fault.healed(cluster.observer).verdict == "no"
-        assert eventually(lambda: fault.healed(cluster.observer).verdict == "yes", 15) > 2
-        receivers = [cluster.machines[name] for name in NAMES[:2]]
-        eventually(lambda: not any(one.run("pgrep", "-x", "wc", check=False) for one in receivers), 10)
+    with full(peers, 1, FAST, FAST, seconds=4) as fault:
+        fault.inject(peers.observer)
+        assert fault.healed(peers.observer).verdict == "no"
+        assert eventually(lambda: fault.healed(peers.observer).verdict == "yes", 15) > 2
+        eventually(lambda: not peers.machines[RECEIVER].run("pgrep", "-x", "wc", check=False), 10)

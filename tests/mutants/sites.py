@@ -52,6 +52,15 @@ def nodes(count: int, **blocks: Any) -> dict[str, Any]:
     return {"nodes": {name: {"room": name} for name in names}, "guests": guests_on(*names), **blocks}
 
 
+def backups(**restore: Any) -> dict[str, Any]:
+    """Backups that may be restored, with these further keys of ``backup.restore``."""
+    restore = {"ids": [9000, 9009], "storage": "local-lvm", "checksum_file": "/srv/fixed.bin", **restore}
+    return {
+        "backup": {"storage": "pbs1", "restore": restore},
+        "objectives": {"tiers": {"gold": {"rto": "5 min"}, "silver": {"rto": "8 min"}}, "restore_rto": "15 min"},
+    }
+
+
 CANARIES = guests_on("pve1", "pve2", "pve3", canary=True)
 MEMBERS = [
     {"id": f"vm:11{number}", "tier": "gold", "preferred_node": f"pve{number}", "ha": False} for number in (1, 2, 3)
@@ -99,31 +108,16 @@ SITES: dict[str, Played] = {
     "containers": played({"guests": two_on_each("ct")}),
     "two links": played(simulator={"links": 2}),
     "ceph": played({"ceph": {}}),
-    "backups": played(
-        {
-            "backup": {
-                "storage": "pbs1",
-                "restore": {"ids": [9000, 9009], "storage": "local-lvm", "checksum_file": "/srv/fixed.bin"},
-            },
-            "objectives": {"tiers": {"gold": {"rto": "5 min"}, "silver": {"rto": "8 min"}}, "restore_rto": "15 min"},
-        }
-    ),
+    "backups": played(backups()),
+    "live restores": played(backups(live=True)),
     "complete restores": played(
-        {
-            "backup": {
-                "storage": "pbs1",
-                "restore": {
-                    "ids": [9000, 9009],
-                    "storage": "local-lvm",
-                    "check_inside": True,
-                    "boot_within": "1 min",
-                    "checksum_file": "fixed.bin",
-                    "guests": {"vm:101": {"command": ["pg_isready"]}},
-                    "whole_tiers": {"gold": "5 min"},
-                },
-            },
-            "objectives": {"tiers": {"gold": {"rto": "5 min"}, "silver": {"rto": "8 min"}}, "restore_rto": "15 min"},
-        }
+        backups(
+            check_inside=True,
+            boot_within="1 min",
+            checksum_file="fixed.bin",
+            guests={"vm:101": {"command": ["pg_isready"]}},
+            whole_tiers={"gold": "5 min"},
+        )
     ),
     "bonds": played(
         simulator={

@@ -27,7 +27,7 @@ def simulated() -> dict[str, str]:
     adding: Any = fake_node(act=lambda words: told(gate, words[-1]))
     delay = ("delay", f"{RECORDED['delay_ms']}ms", "0ms", "loss", "1%")
     shaping.add(adding, TAG, [HOOK], delay, LiveClock().deadline(9))
-    told(gate, "setsid -f timeout 1 nice ssh root@10.99.1.12; sleep 2")
+    told(gate, "setsid -f timeout 1 nice ssh root@10.99.1.11; sleep 2", "pve2")
     outputs = {command: told(gate, command) for command in RECORDED["outputs"] if not command.startswith("later")}
     assert ifb in outputs["ip -j link show type ifb"]
     return {**outputs, "later: corosync-cmapctl -m stats": told(gate, "sleep 12; corosync-cmapctl -m stats")}
@@ -50,4 +50,4 @@ def test_real_and_simulated_outputs_read_alike(source: str) -> None:
     assert shaping.counted(node(), TAG, deadline)[0] > 0
     assert len(shaping.left(node(), TAG, [HOOK], deadline)) == 2
     assert shaping.hooks(node(), [("eth1", HOOK[3][0])], deadline)[0][1:3] == (5406, False)
-    assert max(nic_load.sent(node()).values()) > 0
+    assert max(nic_load.received(node()).values()) > 0

@@ -85,12 +85,14 @@ def resent_messages(nodes: Iterable[HasName]) -> Measure:
 
 
 def judge_nic_load(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Return the per cent of its speed that the emptiest of the loaded NICs sent."""
+    """Return the per cent of its speed that the emptiest of the loaded NICs carried."""
     del subject, params
     if not test.nic_loads:
         raise Inconclusive("no load of a network is on record")
     least = min(test.nic_loads, key=lambda load: load.share)
     about = f"{least.nic} of {least.node}, {least.sent:.0f} of {least.speed:.0f} Mbit/s"
+    if least.senders:
+        about += f" from {', '.join(least.senders)}"
     return Measured(least.share, least.share, least.share, "%", about=about)
 
 
@@ -98,11 +100,11 @@ def judge_nic_load(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
     judge_nic_load,
     "%",
     title="the load on the NICs",
-    below="a NIC sent only {value} of its speed (objective: {objective})",
+    below="a NIC carried only {value} of its speed (objective: {objective})",
     remedy="Look for a slower link between the nodes",
 )
 def nic_load() -> Measure:
-    """The per cent of its speed that each NIC sent at least while its network was filled."""
+    """The per cent of its speed that each loaded NIC carried at least while its network was filled."""
     return Measure()
 
 

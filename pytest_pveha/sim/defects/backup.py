@@ -243,6 +243,16 @@ def restored_guest_does_not_boot(site: Site) -> None:
     finds="same-content",
     naming=("/srv/fixed.bin", "vm:101"),
     site="backups",
+    also=[
+        Catch(
+            "suites/backup/test_restore.py::test_live_restored_beside_itself[vm:101]",
+            "rejected",
+            finds="same-content",
+            naming=("/srv/fixed.bin", "vm:101"),
+            site="live restores",
+            long=True,
+        )
+    ],
 )
 def restored_content_differs(site: Site) -> None:
     def neighbours(backup: Snapshot, newer: int) -> Snapshot:

@@ -235,6 +235,15 @@ def survivor_nearly_full(site: Site) -> None:
     finds="flaps",
     site="ceph for guests",
     long=True,
+    also=[
+        Catch(
+            "suites/storage/test_osd_failure.py::test_killed_osd_comes_back[other-1]",
+            "rejected",
+            finds="flaps",
+            site="ceph for guests",
+            long=True,
+        )
+    ],
 )
 def osd_flaps(site: Site) -> None:
     crashes: Counter[int] = Counter()
@@ -256,6 +265,15 @@ def osd_flaps(site: Site) -> None:
     finds="ceph-stopped-serving",
     site="ceph",
     long=True,
+    also=[
+        Catch(
+            "suites/storage/test_ceph_host_loss.py::test_ceph_survives_the_loss_of_a_host[other-1]",
+            "rejected",
+            finds="ceph-stopped-serving",
+            site="ceph",
+            long=True,
+        )
+    ],
 )
 def osd_fails_too(site: Site) -> None:
     def crash(nodes: list[Node]) -> None:

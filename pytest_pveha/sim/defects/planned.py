@@ -216,6 +216,22 @@ def reboot_trips_watchdog(site: Site) -> None:
     finds="guests-not-started",
     site="migrating shutdown",
     long=True,
+    also=[
+        Catch(
+            "suites/nodes/test_clean_reboot.py::test_clean_power_off[other-1]",
+            "rejected",
+            finds="fenced-needlessly",
+            site="migrating shutdown",
+            long=True,
+        ),
+        Catch(
+            "suites/nodes/test_clean_reboot.py::test_guests_move_before_a_reboot[other-1]",
+            "rejected",
+            finds="not_moved",
+            site="migrating shutdown",
+            long=True,
+        ),
+    ],
 )
 def policy_not_obeyed(site: Site) -> None:
     site.replace("shutdown_policy", lambda policy, node: "conditional")

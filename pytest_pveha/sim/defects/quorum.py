@@ -26,7 +26,20 @@ _READY = "suites/readiness/test_readiness.py::test_site_is_ready"
             "rejected",
             finds="no-single-winner",
             long=True,
-        )
+        ),
+        Catch(
+            "suites/quorum/test_partition.py::test_one_way_cut_is_a_cut[other-1-in]",
+            "rejected",
+            finds="minority-quorate",
+            long=True,
+        ),
+        Catch(
+            "suites/stretched/test_tiebreaker_sees_one_side.py::test_tiebreaker_sees_one_side[other-room]",
+            "rejected",
+            finds="minority-quorate",
+            site="two rooms",
+            long=True,
+        ),
     ],
 )
 def minority_keeps_quorum(site: Site) -> None:
@@ -105,6 +118,15 @@ def cut_takes_more(site: Site) -> None:
     verdict="rejected",
     finds="rejoins",
     long=True,
+    also=[
+        Catch(
+            "suites/quorum/test_pair_cut.py::test_cut_that_the_token_does_not_need",
+            "rejected",
+            finds="membership_changes",
+            site="five nodes",
+            long=True,
+        )
+    ],
 )
 def rejoin_flaps(site: Site) -> None:
     def flap(node: Node) -> None:
@@ -178,6 +200,15 @@ def room_cut_starts_both(site: Site) -> None:
     finds="other-node-lost",
     site="two links",
     long=True,
+    also=[
+        Catch(
+            "suites/quorum/test_link_loss.py::test_loss_of_a_link_of_one_node[pve1-0]",
+            "rejected",
+            finds="other-node-lost",
+            site="two links",
+            long=True,
+        )
+    ],
 )
 def second_link_on_same_cable(site: Site) -> None:
     def up(link_up: bool, node: Node, other: Node, link: int) -> bool:
@@ -357,3 +388,35 @@ def winner_of_a_split_is_silent(site: Site) -> None:
 
     site.on("node_lost", lost)
     site.replace("guest_reachable", lambda reached, guest, node: reached and site.now >= until.get(node.name, 0))
+
+
+@defect(
+    "when the last node has lost the quorum device, its corosync is restarted",
+    "a rule of the site's monitoring 'repairs' a missing vote with `systemctl restart corosync`",
+    caught_by="suites/quorum/test_qdevice_loss.py::test_cluster_spares_the_quorum_device",
+    verdict="rejected",
+    finds="other-node-lost",
+    naming=("pve2",),
+    site="quorum device",
+    long=True,
+    also=[
+        Catch(
+            "suites/stretched/test_tiebreaker_loss.py::test_tiebreaker_loss",
+            "rejected",
+            finds="other-node-lost",
+            naming=("pve4",),
+            site="two rooms",
+            long=True,
+        )
+    ],
+)
+def corosync_restarted_without_device(site: Site) -> None:
+    node, states = site.last_node, []
+
+    def look() -> None:
+        states.append(site.world.corosync.device.state(node))
+        if states[-2:] == ["Connected", "Connecting"]:
+            site.world.systemd.stop(node, "corosync.service")
+            site.after(5.0, lambda: site.world.systemd.start(node, "corosync.service"), on=node)
+
+    site.every(15.0, look)

@@ -50,6 +50,15 @@ def guest_does_not_restart(site: Site) -> None:
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[crm-master]",
     verdict="rejected",
     finds="other-node-reset",
+    also=[
+        Catch(
+            "suites/nodes/test_idle_node.py::test_idle_node_is_lost[pve3]",
+            "rejected",
+            finds="other-node-reset",
+            site="idle third node",
+            long=True,
+        )
+    ],
 )
 def other_node_reboots_too(site: Site) -> None:
     site.on("power_lost", site.drag_down_another)
@@ -247,6 +256,15 @@ def guest_not_restarted_after_kill(site: Site) -> None:
     verdict="rejected",
     finds="guest-not-on-node",
     naming=("vm:101", "pve2", "pve1"),
+    also=[
+        Catch(
+            "suites/guests/test_each_guest.py::test_relocated[vm:101]",
+            "rejected",
+            finds="guest-not-on-node",
+            naming=("vm:101",),
+            long=True,
+        )
+    ],
 )
 def guest_migration_fails(site: Site) -> None:
     def refuse(error: str, guest: Guest, node: Node, target: Node) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from pytest_pveha.sim.defects.definition import defect
+from pytest_pveha.sim.defects.definition import Catch, defect
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
@@ -123,6 +123,15 @@ def tiebreaker_behind_one_room(site: Site) -> None:
     finds="unplanned-quorum-loss",
     site="two rooms",
     long=True,
+    also=[
+        Catch(
+            "suites/stretched/test_switch_loss.py::test_feed_loss[feed-east]",
+            "rejected",
+            finds="unplanned-quorum-loss",
+            site="two rooms",
+            long=True,
+        )
+    ],
 )
 def tiebreaker_loses_room(site: Site) -> None:
     site.replace("device_reachable", lambda there, node: there and any(other.running for other in _first_room(site)))

@@ -513,3 +513,25 @@ def silent_in_the_trial_of_a_cut(site: Site) -> None:
 
     site.on("started", lambda: site.replace("guest_reachable", reached))
     site.every(1.0, lambda: None)
+
+
+@defect(
+    "a guest whose network is down for two pings in a row is killed, and HA starts it again",
+    "a script on the nodes pings the guests, and stops those that don't answer",
+    caught_by="suites/guests/test_each_guest.py::test_without_its_network[vm:101]",
+    verdict="rejected",
+    finds="guest-not-left-alone",
+    naming=("vm:101",),
+    long=True,
+)
+def ping_script_kills_guests(site: Site) -> None:
+    missed: set[int] = set()
+
+    def ping() -> None:
+        nonlocal missed
+        cut = {guest.vmid for guest in site.guests for process in guest.processes.values() if not process.link_up}
+        for vmid in sorted(cut & missed):
+            site.kill_guest(site.world.guests[vmid])
+        missed = cut
+
+    site.every(10.0, ping)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pytest_pveha.sim.defects.definition import defect
+from pytest_pveha.sim.defects.definition import Catch, defect
 from pytest_pveha.sim.defects.site import Site
 
 if TYPE_CHECKING:
@@ -15,12 +15,22 @@ _MIGRATION = "suites/quorum/test_saturation.py::test_saturated_migration_network
 
 
 @defect(
-    "corosync shares a NIC with migrations, and waits 300 ms in its queue when that is full",
+    "corosync shares a NIC with migrations, and waits 300 ms in the switch when the node's port is full",
     "the cluster was created on the management network, and a switch with deep buffers has no priority for corosync",
     caught_by=_MIGRATION,
     verdict="rejected",
     finds="corosync-margin-shrank",
     naming=("pve1",),
+    also=[
+        Catch(
+            "suites/quorum/test_saturation.py::test_saturated_storage_networks",
+            "rejected",
+            finds="corosync-margin-shrank",
+            naming=("pve3",),
+            site="nfs",
+            long=True,
+        )
+    ],
 )
 def corosync_drowned_by_migrations(site: Site) -> None:
     site.replace("queue_ms", lambda milliseconds, node: 300.0)
@@ -39,12 +49,43 @@ def uplink_slower_than_nic(site: Site) -> None:
 
 
 @defect(
+    "only 20 Mbit/s of SSH get to a node, so no network can be filled",
+    "the switches count SSH as management traffic, and police it",
+    caught_by=_MIGRATION,
+    verdict="invalid",
+    finds="fault-without-effect",
+    naming=("pve3 received 20 of 10000 Mbit/s",),
+    long=True,
+)
+def ssh_is_policed(site: Site) -> None:
+    site.replace("throughput", lambda rate, node, nic: 20.0)
+
+
+@defect(
     "a little delay is enough for the last node's corosync to wait nearly the whole timeout for its token",
     "its CPUs are overbooked, and corosync has lost its real-time priority",
     caught_by=_NODE,
     verdict="rejected",
     finds="corosync-token-at-risk",
     naming=("pve3",),
+    also=[
+        Catch(
+            "suites/quorum/test_slow_network.py::test_slow_and_lossy_link",
+            "rejected",
+            finds="corosync-token-at-risk",
+            naming=("pve3",),
+            site="two links",
+            long=True,
+        ),
+        Catch(
+            "suites/quorum/test_slow_network.py::test_slow_links_between_rooms[other-room]",
+            "rejected",
+            finds="corosync-token-at-risk",
+            naming=("pve4",),
+            site="two rooms",
+            long=True,
+        ),
+    ],
 )
 def token_without_reserve(site: Site) -> None:
     def wait(milliseconds: float, node: Node) -> float:

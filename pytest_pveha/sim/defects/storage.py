@@ -306,6 +306,15 @@ def nfs_stale_after_return(site: Site) -> None:
     verdict="rejected",
     finds="failed_requests",
     site="iscsi",
+    also=[
+        Catch(
+            "suites/storage/test_shared_storage.py::test_one_node_without_storage[vault]",
+            "rejected",
+            finds="failed_requests",
+            site="iscsi",
+            long=True,
+        )
+    ],
 )
 def guests_give_up_on_stall(site: Site) -> None:
     def hang(storage: Storage, node: Node) -> None:

@@ -44,6 +44,12 @@ def watchdog_never_bites(site: Site) -> None:
             finds="fence_margin",
             long=True,
         ),
+        Catch(
+            "suites/nodes/test_watchdog.py::test_starved_lrm_resets_its_node[other-1]",
+            "rejected",
+            finds="reset_after_last_feed",
+            long=True,
+        ),
     ],
 )
 def watchdog_bites_late(site: Site) -> None:

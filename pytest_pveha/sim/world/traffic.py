@@ -1,4 +1,4 @@
-"""What slows the nodes' networks: netem behind tc filters, and streams that fill a NIC.
+"""What slows the nodes' networks: netem behind tc filters, and streams that fill a node's switch port.
 
 knet keeps a moving average of 2048 pings for each link (corosync.conf(5), knet_ping_precision). It calls a link down
 when no answer has come for half of the token timeout.
@@ -23,7 +23,7 @@ _PORT = 5405
 _FULL = 0.94
 """The share of a NIC's speed that TCP reaches."""
 _QUEUE_MS = 3.0
-"""What a packet waits in the queue of a full NIC."""
+"""What a packet waits in the queue of a full port."""
 _PACKETS = 30
 """Packets a second that corosync sends to another node over the link that it uses."""
 _HOPELESS = 50.0
@@ -65,9 +65,13 @@ class Stream:
 
     pid: int
     line: str
+    sender: Node
     nic: str
+    receiver: Node
+    port: str
+    """The receiver's NIC."""
     links: tuple[int, ...]
-    """The corosync links over the same NIC."""
+    """The corosync links over that NIC."""
 
 
 @dataclass(slots=True)
@@ -78,7 +82,9 @@ class Kernel:
     clsact: set[str] = field(default_factory=set)
     filters: list[Filter] = field(default_factory=list)
     streams: list[Stream] = field(default_factory=list)
-    sent: dict[str, float] = field(default_factory=dict)
+    arriving: list[Stream] = field(default_factory=list)
+    """The other nodes' streams to this one."""
+    received: dict[str, float] = field(default_factory=dict)
     """NIC → bytes."""
 
 
@@ -106,9 +112,10 @@ class Traffic:
             return
         for node in nodes:
             kernel = self.kernels[node.name]
-            for nic in {stream.nic for stream in kernel.streams}:
-                rate = self._world.points.ask("throughput", _FULL * (self._world.spec.link_mbit or SPEED), node, nic)
-                kernel.sent[nic] = kernel.sent.get(nic, 0.0) + rate * 1e6 / 8 * seconds
+            for port in {stream.port for stream in kernel.arriving}:
+                senders = {one.sender.name: one for one in kernel.arriving if one.port == port}.values()
+                rate = min(self._rate(node, port), sum(self._rate(one.sender, one.nic) for one in senders))
+                kernel.received[port] = kernel.received.get(port, 0.0) + rate * 1e6 / 8 * seconds
             for other in nodes:
                 for link in range(self._world.spec.links) if other is not node else ():
                     key, delay = (node.name, other.name, link), self.round_trip(node, other, link)
@@ -123,33 +130,44 @@ class Traffic:
     def forget(self, node: Node) -> None:
         """Clear the kernel of a dead node."""
         self.settle()
+        kernel = self.kernels[node.name]
+        for stream in (*kernel.streams, *kernel.arriving):
+            self._remove(stream)
         self.kernels[node.name] = Kernel()
 
-    def start(self, node: Node, stream: Stream, seconds: float) -> None:
+    def start(self, stream: Stream, seconds: float) -> None:
         """Let the stream run for so many seconds."""
         self.settle()
-        self.kernels[node.name].streams.append(stream)
-        self._world.on(node, seconds, partial(self.stop, node, stream), "a stream ends")
-        self.changed(node)
+        self.kernels[stream.sender.name].streams.append(stream)
+        self.kernels[stream.receiver.name].arriving.append(stream)
+        self._world.on(stream.sender, seconds, partial(self.stop, stream), "a stream ends")
+        self.changed(stream.sender)
 
-    def stop(self, node: Node, stream: Stream) -> None:
+    def stop(self, stream: Stream) -> None:
         """End the stream if it still runs."""
-        if stream in (streams := self.kernels[node.name].streams):
+        if stream in self.kernels[stream.sender.name].streams:
             self.settle()
-            streams.remove(stream)
-            self.changed(node)
+            self._remove(stream)
+            self.changed(stream.sender)
+
+    def _remove(self, stream: Stream) -> None:
+        self.kernels[stream.sender.name].streams.remove(stream)
+        self.kernels[stream.receiver.name].arriving.remove(stream)
+
+    def _rate(self, node: Node, nic: str) -> float:
+        return self._world.points.ask("throughput", _FULL * (self._world.spec.link_mbit or SPEED), node, nic)
 
     def raised(self, node: Node, other: Node, link: int) -> float:
         """Return the ms by which the link's average was above its usual value when it was last settled."""
         return self._raised.get((node.name, other.name, link), 0.0)
 
     def round_trip(self, node: Node, other: Node, link: int) -> float:
-        """Return the ms that netem and full NICs add to a round trip on that link."""
+        """Return the ms that netem and full ports add to a round trip on that link."""
         return self._delay(node, other, link) + self._delay(other, node, link)
 
     def cuts(self, node: Node, other: Node, link: int) -> bool:
         """Return whether the link is so slow or lossy that knet gives it up."""
-        if not any(self.kernels[one.name].filters or self.kernels[one.name].streams for one in (node, other)):
+        if not any(self.kernels[one.name].filters or self.kernels[one.name].arriving for one in (node, other)):
             return False
         both = filter(None, (self._netem(node, other, link), self._netem(other, node, link)))
         lossy = any(netem.loss_percent >= _HOPELESS for netem in both)
@@ -167,8 +185,11 @@ class Traffic:
 
     def _delay(self, node: Node, other: Node, link: int) -> float:
         netem = self._netem(node, other, link)
-        full = any(link in stream.links for stream in self.kernels[node.name].streams)
-        return (netem.delay_ms if netem else 0.0) + (self._world.points.ask("queue_ms", _QUEUE_MS, node) if full else 0)
+        senders = {stream.sender.name for stream in self.kernels[other.name].arriving if link in stream.links}
+        # a single sender can't offer more than the port takes: the queue is in its own NIC
+        full = len(senders) > 1 or node.name in senders
+        queued = self._world.points.ask("queue_ms", _QUEUE_MS, other) if full else 0.0
+        return (netem.delay_ms if netem else 0.0) + queued
 
     def _netem(self, node: Node, other: Node, link: int) -> Netem | None:
         kernel, flow = self.kernels[node.name], (self._network.address(other, link), _PORT + link)

@@ -6,13 +6,16 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+from fake_site import fake_node
 from hypothesis import given
 from hypothesis import strategies as st
 from journal_builder import TEST, Entry, accepted_run, chained
 
 from pytest_pveha.errors import Inconclusive, PreflightRefused, UsageError
-from pytest_pveha.faults.saturation import Saturation
+from pytest_pveha.faults import saturation
+from pytest_pveha.faults.saturation import Saturation, streams_in
 from pytest_pveha.faults.slow_network import SlowNetwork, excess, impairment
+from pytest_pveha.handles.guest import Nodes
 from pytest_pveha.handles.ring_stats import Link, Timeouts
 from pytest_pveha.inventory.people import Consent, NeverTouch
 from pytest_pveha.judge.measured import compare
@@ -113,3 +116,30 @@ def test_no_margin_without_a_round_trip_of_each_node(other: tuple[RingLine, ...]
 def test_a_full_network_would_reach_every_guest(spared: tuple[str, ...]) -> None:
     fault = Saturation("tag", ("n1",), "storage", (), (), (3125, 781, 1562), 40.0)
     assert bool(fault.beyond(Consent.model_construct(never_touch=NeverTouch(guests=spared)))) is bool(spared)
+
+
+@pytest.mark.parametrize(
+    ("speeds", "nics", "sent"),
+    [
+        pytest.param([10, 10], "a", ["1>2a"], id="two-nodes"),
+        pytest.param([10, 10, 10], "a", ["1>3a", "2>3a"], id="the-last-receives"),
+        pytest.param([10, 1, 10], "a", ["1>2a", "3>2a"], id="the-slowest-receives"),
+        pytest.param([1, 10, 10, 10, 1], "a", ["2>5a", "3>5a", "4>5a"], id="the-three-fastest-send"),
+        pytest.param([10, 10, 10], "ab", ["1>3a", "2>3a", "1>2b", "3>2b"], id="a-receiver-for-each-network"),
+        pytest.param([10, 10, 10], "aa", ["1>3a", "2>3a"], id="vlans-of-one-nic"),
+        pytest.param([10], "a", [], id="alone"),
+    ],
+)
+def test_several_nodes_send_to_one(
+    speeds: list[int], nics: str, sent: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each letter of ``nics`` is a network on the NIC of that name."""
+    of_node = {str(number): speed for number, speed in enumerate(speeds, 1)}
+    monkeypatch.setattr(saturation, "link_to", lambda node, address: address[-1])
+    monkeypatch.setattr(saturation.nic_load, "nics", lambda wired, link: {link})
+    monkeypatch.setattr(saturation.nic_load, "speed", lambda node, nic: of_node[node.name])
+    monkeypatch.setattr(saturation.migration, "known_by_file", lambda node: True)
+    networks = [{name: name + nic for name in of_node} for nic in nics]
+    streams = streams_in(networks, Nodes(map(fake_node, of_node)), dict.fromkeys(of_node))
+    assert [f"{name}>{address}" for name, _, address, *_ in streams] == sent
+    assert all(ports == ((address[-1], of_node[peer]),) for _, peer, address, _, ports in streams)

@@ -8,7 +8,7 @@ from typing import Any
 
 from pytest_pveha.sim.servers.commands.registry import command
 from pytest_pveha.sim.servers.facts import Facts
-from pytest_pveha.sim.servers.links import link_to, nic_below
+from pytest_pveha.sim.servers.links import link_to, links_with_addresses, nic_below
 from pytest_pveha.sim.servers.shell import Invocation, Result
 from pytest_pveha.sim.world.traffic import Filter, Kernel, Netem, Stream
 
@@ -74,7 +74,8 @@ def ip_link(facts: Facts, words: list[str]) -> Result | None:
         case ["-j", "link", "show", "type", "ifb"]:
             return Result(out=f"{json.dumps([{}, *({'ifname': name} for name in kernel.devices)])}\n")
         case ["-j", "-s", "link", "show"]:
-            rows = [{"ifname": nic, "stats64": {"tx": {"bytes": int(n)}}} for nic, n in _kernel(facts).sent.items()]
+            counted = _kernel(facts).received.items()
+            rows = [{"ifname": nic, "stats64": {"rx": {"bytes": int(count)}}} for nic, count in counted]
             return Result(out=f"{json.dumps(rows)}\n")
         case ["link", "add", "name", name, "type", "ifb"]:
             kernel.devices[name] = None
@@ -93,13 +94,23 @@ def _setsid(call: Invocation) -> Result:
     match call.args:
         case ["-f", "timeout", seconds, "nice", "ssh", *words]:
             host = next(word.partition("@")[2] for word in words if "@" in word)
-            nic = nic_below(facts, link_to(facts, host))
-            rings = world.network.addresses(facts.node)
-            links = tuple(link for link, own in enumerate(rings) if nic_below(facts, link_to(facts, own)) == nic)
-            stream = Stream(world.new_pid(facts.node), " ".join(["ssh", *words]), nic, links)
-            world.network.traffic.start(facts.node, stream, float(seconds))
+            running = (Facts(world, node) for node in world.nodes.values() if node.running)
+            if peer := next((one for one in running if host in _addresses(one)), None):
+                nic, port = _nic_to(facts, host), _nic_to(peer, host)
+                rings = world.network.addresses(peer.node)
+                links = tuple(link for link, own in enumerate(rings) if _nic_to(peer, own) == port)
+                pid, line = world.new_pid(facts.node), " ".join(["ssh", *words])
+                world.network.traffic.start(Stream(pid, line, facts.node, nic, peer.node, port, links), float(seconds))
             return Result()
     return Result(1, err="setsid: only a stream over ssh is played\n")
+
+
+def _addresses(facts: Facts) -> list[str]:
+    return [own["local"] for link in links_with_addresses(facts) for own in link["addr_info"]]
+
+
+def _nic_to(facts: Facts, address: str) -> str:
+    return nic_below(facts, link_to(facts, address))
 
 
 @command("pkill")
@@ -107,5 +118,5 @@ def _pkill(call: Invocation) -> Result:
     """End streams; no other process."""
     found = [stream for stream in _kernel(call.facts).streams if re.search(call.args[-1], stream.line)]
     for stream in found:
-        call.facts.world.network.traffic.stop(call.facts.node, stream)
+        call.facts.world.network.traffic.stop(stream)
     return Result(0 if found else 1)
