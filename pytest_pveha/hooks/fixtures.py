@@ -139,7 +139,9 @@ def protected(guest: Guest, site: Site, objectives: Objectives, request: pytest.
     whole, terms = open_run(request.config), site.backups.block.restore if site.backups else None
     if terms is not None and terms.budget is not None and whole.asked.scope != "all":
         budgets = request.config.stash.setdefault(_BUDGETS, {})
-        budget = budgets.setdefault(request.node.originalname, restores.Budget(whole.observer, terms.budget))
+        budget = budgets.setdefault(
+            request.node.nodeid.partition("[")[0], restores.Budget(whole.observer, terms.budget)
+        )
         request.addfinalizer(budget.begin())  # noqa: PT021  only sites with a budget need one
     return guest
 

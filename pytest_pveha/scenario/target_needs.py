@@ -19,6 +19,7 @@ from pytest_pveha.handles.guest import Guest
 from pytest_pveha.handles.storage_server import Served, served
 from pytest_pveha.inventory import Inventory
 from pytest_pveha.inventory.power import means_of
+from pytest_pveha.observe.backups import backups_with
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.scenario import site_guests, site_nodes
 from pytest_pveha.scenario.site_ceph import SiteCeph
@@ -180,7 +181,8 @@ def backup(asked: Asked, sid: str) -> None:
     site, guest = asked.site, asked.guest(sid)
     site_guests.protected(guest, site, asked.inventory.objectives.restore_rto)
     if site.backups is not None and (row := site.cluster.guests().get(sid)) is not None:
-        newest_backup(site.backups, sid, node_with_newest(site, site.backups, sid, row.node))
+        backups = backups_with(site, sid)
+        newest_backup(backups, sid, node_with_newest(site, backups, sid, row.node))
 
 
 # --- of a shared storage

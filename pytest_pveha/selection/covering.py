@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from pytest_pveha.selection.order import Risk, risk
+from pytest_pveha.selection.suite_files import SUITES
 from pytest_pveha.selection.suite_test import SuiteTest
 
 POWER = frozenset({"power-cut", "power-cut-by-peer"})
@@ -22,14 +23,16 @@ def repeated(tests: Sequence[SuiteTest]) -> list[SuiteTest]:
     """Return the tests whose marker ``repeats`` names only selected tests.
 
     On this site, one of those must inject no other faults than the test itself: a power loss may use a BMC, or cut
-    mains power.
+    mains power. A test of our suites means others of our suites, and not a user's tests of the same name.
     """
-    selected = {test.id.rpartition("::")[2]: _faults(test) for test in tests}
-    return [
-        test
-        for test in tests
-        if test.repeats <= selected.keys() and any(selected[name] <= _faults(test) for name in test.repeats)
-    ]
+    every = {test.id.rpartition("::")[2]: _faults(test) for test in tests}
+    ours = {test.id.rpartition("::")[2]: _faults(test) for test in tests if _is_ours(test)}
+
+    def is_covered(test: SuiteTest) -> bool:
+        selected = ours if _is_ours(test) else every | ours
+        return test.repeats <= selected.keys() and any(selected[name] <= _faults(test) for name in test.repeats)
+
+    return list(filter(is_covered, tests))
 
 
 def surplus(tests: Sequence[SuiteTest], nodes: int) -> list[SuiteTest]:
@@ -47,6 +50,10 @@ def surplus(tests: Sequence[SuiteTest], nodes: int) -> list[SuiteTest]:
     return [
         test for test in others if _judges_event(test) and int(test.params["victim"].removeprefix("other-")) > needed
     ]
+
+
+def _is_ours(test: SuiteTest) -> bool:
+    return SUITES in test.item.path.parents
 
 
 def _judges_event(test: SuiteTest) -> bool:

@@ -51,6 +51,12 @@ class SuiteTest:
         """The id as pytest prints it. Other plugins may change it after the collection."""
         return self.item.nodeid
 
+    @property
+    def place(self) -> str:
+        """Its folder, file and function, which are the same in every copy of the suites."""
+        path = self.item.path
+        return f"{path.parent.name}/{path.name}::{self.item.name.partition('[')[0]}"
+
     @cached_property
     def title(self) -> str:
         """What the test promises: the first line of its docstring."""

@@ -115,13 +115,25 @@ def test_an_idle_master_loses_power_and_hands_over_for_the_partition() -> None:
     assert node in ("pve1", "pve2")
 
 
-def test_guests_that_lack_what_a_test_needs_lose_their_turn() -> None:
-    """vm:101 has no backup in the inventory's storage, and may run on pve1 alone."""
+NO_BACKUP_OF_101 = "@@"
+
+
+@pytest.mark.parametrize(
+    ("backups", "restored"),
+    [({"backup": {"others": {"elsewhere": ["vm:101"]}}}, "vm:101"), (NO_BACKUP_OF_101, "vm:102")],
+    ids=["on-another-storage", "none"],
+)
+def test_guests_that_lack_what_a_test_needs_lose_their_turn(backups: dict[str, Any], restored: str) -> None:
+    """vm:101 may run on pve1 alone. Its backup counts on any storage."""
     blocks = {**SITES["backups"][0], **ONE_EACH}
-    simulator = {"rules": PINNED, "backup": {"others": {"elsewhere": ["vm:101"]}}}
+    simulator = {"rules": PINNED, **backups}
     with whole_run.place() as here:
         _, targets = planned(here, blocks, simulator, "-k", "test_restored or test_relocated or test_killed and vm")
-    assert targets.keys() == {"test_restored_beside_itself[vm:102]", "test_relocated[vm:102]", "test_killed[vm:101]"}
+    assert targets.keys() == {
+        f"test_restored_beside_itself[{restored}]",
+        "test_relocated[vm:102]",
+        "test_killed[vm:101]",
+    }
 
 
 def test_the_printed_consent_grants_the_guests_of_later_runs() -> None:
@@ -183,3 +195,31 @@ def test_a_plan_knows_a_test_by_its_marks_and_not_by_its_name(needs: str, exit_c
         done = whole_run.ended(here.inventory(), here, "--pveha-plan", suites=own)
     assert done.returncode == exit_code, done.output
     assert says in done.output
+
+
+NAMESAKE = """
+import pytest
+
+@pytest.mark.destructive(breaks="power-cut")
+def test_power_loss_of_one_node(victim, faults, run):
+    pass
+"""
+
+
+@pytest.mark.parametrize(
+    ("words", "ours"),
+    [
+        (["--pveha-preset=quick"], "nodes/test_power_loss.py"),
+        (["--pveha-scope=covering"], "nodes/test_physical_power_cut.py"),
+    ],
+)
+def test_a_test_with_the_name_of_one_of_ours_does_not_replace_it(words: list[str], ours: str) -> None:
+    """The preset takes our test, and the scope doesn't take our test for a repetition of the other."""
+    with whole_run.place() as here:
+        (own := here.folder / "test_own.py").write_text(NAMESAKE.replace("power-cut", "mains-cut"))
+        file, inventory = here.folder / "plan.json", here.inventory(pdu=True)
+        words = [*words, str(whole_run.ROOT / "suites" / ours), "--pveha-no-connect", f"--pveha-plan-json={file}"]
+        done = whole_run.ended(inventory, here, *words, "--pveha-plan", suites=own)
+        assert done.returncode == 0, done.output
+        ids = [row["id"] for row in json.loads(file.read_text())["tests"]]
+    assert any(ours in test for test in ids), ids
