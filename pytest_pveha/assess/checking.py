@@ -30,13 +30,7 @@ OF_DECLARATIONS = frozenset({"nodes-named", "answering", "homes", "power-control
 OF_THE_MANAGER = frozenset({"master", "lrms", "armed"})
 """Checks that don't apply to a cluster without HA resources, whose manager rightly sleeps."""
 
-GUESSED = frozenset({"clocks", quiet.FIRED.name})
-"""Codes that fail a site only by its inventory: the clock of this machine may be the wrong one, and somebody may have
-tested the watchdog."""
-
-GRAVE = frozenset(
-    {"corosync-one-link", "corosync-one-switch", "corosync-one-nic", "membership-too-slow", "capacity-tight", "no-bond"}
-)
+GRAVE = frozenset({"corosync-one-link", "corosync-one-switch", "corosync-one-nic", "capacity-tight", "no-bond"})
 """Warnings of a single failure that HA doesn't make good."""
 REMOTE = frozenset({"maintenance-quorum", "ceph-maintenance", "softdog", "unmoved", "backups-unverifiable"})
 """Warnings that matter only in a rare case, such as two failures at once."""
@@ -47,7 +41,7 @@ class Checked:
     """What the checks say."""
 
     findings: list[Finding] = field(default_factory=list)
-    """Failures and warnings, worst first."""
+    """Failures, objections of the interlock and warnings, worst first."""
     passed: list[str] = field(default_factory=list)
     """The checks' short names, as in the next two."""
     needs: dict[Need, list[str]] = field(default_factory=dict)
@@ -77,7 +71,8 @@ def check_all(subject: Subject, tell: Callable[[str], None]) -> Checked:
 def _rank(blocks: bool, finding: Finding) -> tuple[bool, ...]:
     """Return a key by which the worst comes first: what blocks tests before advice, the cluster before one guest."""
     code = finding.code
-    return finding.level != "fail", code not in GRAVE, code in REMOTE, not blocks, bool(finding.subject)
+    level = finding.level != "fail", not finding.counts
+    return *level, code not in GRAVE, code in REMOTE, not blocks, bool(finding.subject)
 
 
 def _name(check: Check) -> str:
@@ -184,6 +179,7 @@ def _without_promises(subject: Subject, check: Check, found: list[Finding]) -> I
             # a job that fails is a fact, and the limit of a replica's age is a guess
             broken = ask(check.ask, observer_of(replace(site, replica_age=math.inf))).findings
             certain = any(other.subject == one.subject for other in broken)
-            yield replace(one, headline=f"{one.subject} has no current replica").at(one.level if certain else "warning")
+            failed = replace(one, headline=f"{one.subject} has no current replica")
+            yield failed if certain else storage.REPLICA_LATE(one.subject, one.details)
         else:
-            yield one.at("warning") if one.code in GUESSED else one
+            yield one

@@ -1,4 +1,4 @@
-"""The interlock's rules that are about the cluster itself and not about one fault, as checks that warn."""
+"""The interlock's rules that are about the cluster itself and not about one fault, as checks."""
 
 from __future__ import annotations
 
@@ -16,9 +16,6 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Ask, Check
 from pytest_pveha.run.gate import site_terms
 
-_VERDICTS = {Cause.SITE: "rejected", Cause.UNKNOWN: "inconclusive"}
-"""Other objections are about work that passes, or about a run."""
-
 
 def interlock_rules(inventory: InventoryFile) -> Iterator[Check]:
     """Yield the checks."""
@@ -26,8 +23,12 @@ def interlock_rules(inventory: InventoryFile) -> Iterator[Check]:
     def objections(observer: Observer, losses: Iterable[Sequence[str]], *rules: Rule) -> Answer:
         surveys = [SiteSurvey(observer, site_terms(inventory), Reach(frozenset(lost))) for lost in losses]
         found = [one for survey in surveys for rule in rules for one in rule(survey, survey.reach)]
-        lasting = [one for one in found if cause_of(one) in _VERDICTS]
-        return unless((replace(one, level="warning", verdict=_VERDICTS[cause_of(one)]) for one in lasting), yes(""))
+        # other objections are about work that passes, or about a run
+        lasting = [one for one in found if cause_of(one) is Cause.SITE]
+        untold = [
+            replace(one, level="warning", verdict="inconclusive") for one in found if cause_of(one) is Cause.UNKNOWN
+        ]
+        return unless([*lasting, *untold], yes(""))
 
     def of_cluster(short: str, title: str, *rules: Rule) -> Check:
         return _check(short, title, lambda observer: objections(observer, [observer.site.nodes.names], *rules))

@@ -44,6 +44,8 @@ def about(result: Assessment) -> str:
 def tally(result: Assessment) -> str:
     """Return the counts of failures, warnings and single points of failure."""
     counts = [counted(len(result.problems("fail")), "failure"), counted(len(result.problems("warning")), "warning")]
+    if unsafe := result.problems("unsafe"):
+        counts.insert(1, counted(len(unsafe), "unsafe finding"))
     if result.forecast is not None:
         counts.append(counted(len(result.single_points), "single point of failure", "single points of failure"))
     if untold := _untold(result):
@@ -73,7 +75,7 @@ def status_line(result: Assessment) -> str:
     """Return the line of a monitoring plugin, with its performance data."""
     figures = {
         "failures": len(result.problems("fail")),
-        "warnings": len(result.problems("warning")),
+        "warnings": len(result.problems("unsafe")) + len(result.problems("warning")),
         "single_points": len(result.single_points),
         "unanswered": _untold(result),
     }
@@ -91,7 +93,7 @@ def page(result: Assessment, width: int) -> list[str]:
     width = max(width, 60)
     title = f"Cluster {result.cluster}{' (SIMULATED)' * result.simulated}: {tally(result)}"
     lines = [*_wrapped("", title, width), *_wrapped("", about(result), width), ""]
-    for word, level in (("FAIL", "fail"), ("WARNING", "warning")):
+    for word, level in (("FAIL", "fail"), ("UNSAFE", "unsafe"), ("WARNING", "warning")):
         for problem in result.problems(level):
             lines += _problem(word, problem, width)
     untold = list(result.checked.untold.items())

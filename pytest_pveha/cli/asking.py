@@ -209,5 +209,5 @@ def _same(title: str) -> str:
 def _predictions(inventory: InventoryFile, observer: Observer) -> Iterator[PreflightAnswer]:
     """Yield an answer for each setting that will fail a test."""
     for prediction in PREDICTIONS:
-        for finding in prediction.findings(inventory, observer):
+        for finding in inventory.levels.of(prediction.findings(inventory, observer)):
             yield PreflightAnswer.of(f"The configuration lets the test of {prediction.of} pass", finding, blocks=False)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -69,13 +70,20 @@ def run(options: argparse.Namespace) -> int:
     with closing(ask_site(site)) as asking:  # closes a site that was started for the check, whatever ends us
         for asked in asking:
             answers.append(asked)
-            row("WARNING" if asked.warns else WORDS[asked.verdict], str(asked))
+            row(_word(asked), str(asked))
     say()
     say(f"A destructive run asks these checks. For a report of all: pveha run {options.inventory} -m readiness")
     return _conclude(answers)
 
 
 WORDS = {"yes": "OK", "no": "NO", "cant_tell": "CAN'T TELL", "not_there": "NOT PROVEN"}
+
+
+def _word(answer: PreflightAnswer) -> str:
+    """``UNKNOWN`` is a question without an answer that refuses no test."""
+    if not answer.warns:
+        return WORDS[answer.verdict]
+    return "UNKNOWN" if answer.verdict == "cant_tell" else "WARNING"
 
 
 def _consequence(bad: list[PreflightAnswer]) -> str:
@@ -94,7 +102,8 @@ def _consequence(bad: list[PreflightAnswer]) -> str:
 
 def _conclude(given: list[PreflightAnswer]) -> int:
     answers = [answer for answer in given if not answer.warns]
-    count, warned = len(answers), len(given) - len(answers)
+    words = Counter(map(_word, given))
+    count, warned, untold = len(answers), words["WARNING"], words["UNKNOWN"]
     wrong = [answer for answer in answers if answer.verdict == "no"]
     unknown = [answer for answer in answers if answer.verdict == "cant_tell"]
     then = _consequence([*wrong, *unknown])
@@ -109,7 +118,10 @@ def _conclude(given: list[PreflightAnswer]) -> int:
     apart = sum(answer.verdict == "not_there" for answer in answers)
     rest = f"; {apart} questions are about parts that the site doesn't have" if apart else ""
     rest += f"; {warned} warning{'s' * (warned > 1)}" if warned else ""
-    say(f"READY: all {count - apart} answers are OK{rest}")
+    rest += (
+        f"; {untold} question{'s have' if untold > 1 else ' has'} no answer, which refuses no test" if untold else ""
+    )
+    say(f"READY: {'' if untold else 'all '}{count - apart} answers are OK{rest}")
     return READY
 
 

@@ -58,6 +58,12 @@ CLONED = define(
     "it",
     "warning",
 )
+OUR_CLOCK = define(
+    "our-clock",
+    "the clock of this machine differs from the nodes' clocks, so faults will be refused",
+    "Run `chronyc tracking` on this machine and on a node, and give both a time server that they reach",
+    "warning",
+)
 NO_VOTE = define(
     "quorum-device-vote",
     "{node} doesn't get the quorum device's vote, so the cluster survives fewer failures than planned",
@@ -555,18 +561,24 @@ def brought_home(observer: Observer) -> Answer:
     "The nodes' clocks agree with ours",
     "Run `chronyc tracking` on the node and on this machine, and give both a time server that they reach",
     short="Node clocks",
-    headline="a node's clock differs from that of this machine",
+    headline="the nodes' clocks differ from each other",
     blocks=True,
     again=300.0,
 )
 def _clocks(observer: Observer) -> Answer:
+    """If the nodes agree with each other, this machine's clock may be the wrong one."""
     off, unsure = [], []
-    for name, offset in observer.site.nodes.each(lambda node: node.clock_offset()).items():
+    offsets = observer.site.nodes.each(lambda node: node.clock_offset())
+    for name, offset in offsets.items():
         # a difference beyond the error of measurement is real
         if abs(offset.offset) - offset.error > CLOCK:
             off.append(f"{name} differs by {abs(offset.offset) - offset.error:.1f} s")
         elif offset.error > CLOCK:
             unsure.append(f"{name} took {2 * offset.error:.1f} s to respond")
-    if off or unsure:
-        return no("; ".join(off)) if off else cant_tell("; ".join(unsure))
+    if off:
+        ahead = max(one.offset - one.error for one in offsets.values())
+        behind = min(one.offset + one.error for one in offsets.values())
+        return no("; ".join(off)) if ahead - behind > CLOCK else wrong(OUR_CLOCK("", "; ".join(off)))
+    if unsure:
+        return cant_tell("; ".join(unsure))
     return yes(f"within {CLOCK:g} s of ours")

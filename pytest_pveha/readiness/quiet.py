@@ -21,6 +21,7 @@ FIRED = define(
     "the watchdog of {subject} fired outside of any test",
     "Read `journalctl -u corosync -u watchdog-mux` of that time on the node; a common cause is backup or storage "
     "traffic on corosync's network",
+    "warning",  # somebody may have tested it, and it did its job
 )
 NEARLY = define(
     "watchdog-nearly-fired",

@@ -42,6 +42,13 @@ UNSAFE_CACHE = define(
     "{subject} would lose data that it believes saved if its node fails",
     "Choose another cache mode for the disk, such as the default (no cache), then stop and start {subject}",
 )
+REPLICA_LATE = define(
+    "replica-late",
+    "the replica of {subject} is older than its schedule suggests",
+    "Look at `pvesr status` on its node, and at the log of its replication job",
+    "warning",
+)
+"""For a site that has promised no age."""
 NO_REPLICATION = define(
     "no-replication",
     "the inventory promises replication, but no guest has a replication job",

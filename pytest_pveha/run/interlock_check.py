@@ -15,9 +15,16 @@ from pytest_pveha.observe.answer import Answer, wrong, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.run.gate import site_terms
-from pytest_pveha.terms.finding import Finding, carrying, in_words
+from pytest_pveha.terms.finding import Finding, carrying, define, in_words
 
 TITLE = "The interlock allows faults"
+
+WILL_REFUSE = define(
+    "faults-will-be-refused",
+    "some faults will be refused: {why}",
+    "Run “pveha plan”, which names those tests and what they need",
+    "warning",
+)
 
 
 def node_losses(inventory: InventoryFile) -> dict[str, Reach]:
@@ -60,6 +67,6 @@ def answer_of(objections: Sequence[Finding], *, consented: bool) -> Answer:
     if lasting := [finding for finding in objections if cause_of(finding) in (Cause.SITE, Cause.UNKNOWN)]:
         raise carrying(PreflightRefused(f"the interlock would refuse: {in_words(lasting, len(lasting))}"), *lasting)
     if consented and (ours := [finding for finding in objections if cause_of(finding) is Cause.RUN]):
-        return wrong(*(replace(finding, level="warning", verdict="rejected") for finding in ours))
+        return wrong(*(WILL_REFUSE(one.subject, one.details, why=one.headline).advising(one.remedy) for one in ours))
     later = f"; a fault would have to wait, or be refused: {in_words(objections)}" if objections else ""
     return yes(f"nothing on the site stands against the loss of a node{later}")

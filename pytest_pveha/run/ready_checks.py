@@ -1,6 +1,7 @@
 """The readiness checks that refuse no fault, but belong to "Nothing in the configuration prevents a failover".
 
-Every destructive run asks them once, after the blocking checks. So do ``pveha check`` and ``pveha plan``.
+Every destructive run asks them and those of SAN paths once, after the blocking checks.
+So do ``pveha check`` and ``pveha plan``.
 """
 
 from __future__ import annotations
@@ -30,6 +31,7 @@ _TESTS = {
     "bonds": "readiness/test_bonds.py::test_bonds[{}]",
     "homes": f"{_READINESS}guests_are_brought_home",
     "storages": f"{_READINESS}storages_are_sound[{{}}]",
+    "storage paths": "storage/test_shared_storage.py::test_paths_are_redundant[{}]",
     "services": f"{_READINESS}services_are_ready[{{}}]",
     "ceph": f"{_CEPH}ceph_is_ready[{{}}]",
     "backups": f"{_READINESS}backups_are_ready[{{}}]",

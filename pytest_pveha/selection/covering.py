@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from pytest_pveha.selection.order import Risk, risk
-from pytest_pveha.selection.suite_files import SUITES
 from pytest_pveha.selection.suite_test import SuiteTest
 
 POWER = frozenset({"power-cut", "power-cut-by-peer"})
@@ -53,7 +52,7 @@ def surplus(tests: Sequence[SuiteTest], nodes: int) -> list[SuiteTest]:
 
 
 def _is_ours(test: SuiteTest) -> bool:
-    return SUITES in test.item.path.parents
+    return "/suites/" in f"/{test.id}"
 
 
 def _judges_event(test: SuiteTest) -> bool:

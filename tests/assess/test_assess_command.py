@@ -143,7 +143,7 @@ def test_the_drawing_marks_each_single_point_and_fits_any_size() -> None:
 def test_the_checks_and_codes_that_get_special_treatment_exist() -> None:
     names = {name for part in REGISTERED.values() for name in part}
     assert names >= checking.OF_DECLARATIONS | checking.OF_THE_MANAGER
-    assert {code.name for code in CODES} >= checking.GUESSED | checking.GRAVE | checking.REMOTE
+    assert {code.name for code in CODES} >= checking.GRAVE | checking.REMOTE
 
 
 def test_a_token_that_sees_only_a_part_is_refused() -> None:

@@ -9,6 +9,7 @@ from cli_kit import EXAMPLE, ROOT, SIMULATED, Realish, Shell
 
 from pytest_pveha.cli import check
 from pytest_pveha.inventory import load, node_digest
+from pytest_pveha.planning.answer import PreflightAnswer
 
 
 def test_the_example_is_accepted_without_connecting(shell: Shell) -> None:
@@ -78,6 +79,12 @@ def test_a_simulated_site_is_started_asked_and_ended(shell: Shell) -> None:
             assert any(line.startswith(f"OK          {way} {node}: ") for line in done.lines)
     assert "There is a live CRM master: master" in done.out
     assert not list(Path(shell.environment["PVEHA_RUNTIME"]).glob("pveha-*/*/site.json"))
+
+
+def test_a_question_without_an_answer_is_neither_ok_nor_a_warning(capsys: pytest.CaptureFixture[str]) -> None:
+    warnings = [PreflightAnswer(verdict, "", "", blocks=False, warns=True) for verdict in ("no", *["cant_tell"] * 2)]
+    assert check._conclude([PreflightAnswer("yes", "", "")] * 5 + warnings) == 0
+    assert capsys.readouterr().out.startswith("READY: 5 answers are OK; 1 warning; 2 questions have no answer")
 
 
 def test_a_site_that_is_not_ready_says_so(shell: Shell) -> None:

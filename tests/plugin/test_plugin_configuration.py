@@ -70,6 +70,7 @@ def test_the_gate_has_the_checks_of_the_statements_tests(bench: Bench, name: str
     site = SimpleNamespace(
         nodes=[SimpleNamespace(bmc=True)],
         services=model.services,
+        served=(),
         has_ceph=model.ceph is not None,
         backups=model.backup,
         pbs=model.backup,

@@ -115,19 +115,24 @@ def test_an_idle_master_loses_power_and_hands_over_for_the_partition() -> None:
     assert node in ("pve1", "pve2")
 
 
-NO_BACKUP_OF_101 = "@@"
+WITHOUT_BACKUP = """
+from dataclasses import replace
+from pytest_pveha.sim.defects import defect
+
+@defect("vm:101 has no backup")
+def no_backup(site):
+    site.replace("backup", lambda backup, newer: replace(backup, vmid=999) if backup.vmid == 101 else backup)
+"""
 
 
-@pytest.mark.parametrize(
-    ("backups", "restored"),
-    [({"backup": {"others": {"elsewhere": ["vm:101"]}}}, "vm:101"), (NO_BACKUP_OF_101, "vm:102")],
-    ids=["on-another-storage", "none"],
-)
-def test_guests_that_lack_what_a_test_needs_lose_their_turn(backups: dict[str, Any], restored: str) -> None:
+@pytest.mark.parametrize("restored", ["vm:101", "vm:102"], ids=["backup-on-another-storage", "no-backup"])
+def test_guests_that_lack_what_a_test_needs_lose_their_turn(restored: str) -> None:
     """vm:101 may run on pve1 alone. Its backup counts on any storage."""
     blocks = {**SITES["backups"][0], **ONE_EACH}
-    simulator = {"rules": PINNED, **backups}
     with whole_run.place() as here:
+        (own := here.folder / "no_backup.py").write_text(WITHOUT_BACKUP)
+        backups = {"backup": {"others": {"elsewhere": ["vm:101"]}}} if restored == "vm:101" else {"defects": [str(own)]}
+        simulator = {"rules": PINNED, **backups}
         _, targets = planned(here, blocks, simulator, "-k", "test_restored or test_relocated or test_killed and vm")
     assert targets.keys() == {
         f"test_restored_beside_itself[{restored}]",
@@ -217,7 +222,7 @@ def test_a_test_with_the_name_of_one_of_ours_does_not_replace_it(words: list[str
     """The preset takes our test, and the scope doesn't take our test for a repetition of the other."""
     with whole_run.place() as here:
         (own := here.folder / "test_own.py").write_text(NAMESAKE.replace("power-cut", "mains-cut"))
-        file, inventory = here.folder / "plan.json", here.inventory(pdu=True)
+        file, inventory = here.folder / "plan.json", here.inventory(pdus=True)
         words = [*words, str(whole_run.ROOT / "suites" / ours), "--pveha-no-connect", f"--pveha-plan-json={file}"]
         done = whole_run.ended(inventory, here, *words, "--pveha-plan", suites=own)
         assert done.returncode == 0, done.output

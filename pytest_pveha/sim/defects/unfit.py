@@ -112,7 +112,7 @@ def failback_forgotten(site: Site) -> None:
     "the last node was reset by its watchdog six hours ago, and all has been well since",
     "the nightly backups fill the network that corosync uses, and the window for tests is in the afternoon",
     caught_by="suites/readiness/test_readiness.py::test_no_watchdog_fired_by_itself",
-    verdict="rejected",
+    verdict="accepted",
     finds="watchdogs-quiet",
     naming=("client watchdog expired",),
     site="all storages",

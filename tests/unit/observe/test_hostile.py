@@ -87,6 +87,13 @@ def test_a_clock_is_right_only_as_far_as_it_was_measured(offset: float, error: f
     assert check("clocks", machine("pve1"), machine("pve2", offset=offset, error=error)).verdict == verdict
 
 
+@pytest.mark.parametrize(("offset", "found"), [(5.0, ["our-clock"]), (0.0, [])])
+def test_nodes_that_agree_with_each_other_do_not_fail_for_our_clock(offset: float, found: list[str]) -> None:
+    """An answer without findings of its own gets the check's, which fails."""
+    answer = check("clocks", machine("pve1", offset=offset), machine("pve2", offset=5.0))
+    assert (answer.verdict, [one.code for one in answer.findings if not one.counts]) == ("no", found)
+
+
 def test_another_machine_at_the_address_is_told() -> None:
     """What calls itself otherwise is not the node; a clone is, with a warning."""
     assert check("themselves", *(machine(name) for name in THREE)).verdict == "yes"

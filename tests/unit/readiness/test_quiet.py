@@ -32,7 +32,7 @@ def asked(*lines: tuple[float, str], tested: float = 0.0) -> Answer:
 def test_a_watchdog_that_fired_at_night_is_named() -> None:
     """The line has its time by our clock."""
     (found,) = asked((50460, "is about to expire"), (50450, "expired - disable watchdog updates")).findings
-    assert (found.code, found.level, found.subject) == ("watchdogs-quiet", "fail", "n1")
+    assert (found.code, found.level, found.subject) == ("watchdogs-quiet", "warning", "n1")
     assert "2025-12-21 00:59 UTC: client (PID 1021) watchdog expired" in found.details
 
 
