@@ -26,6 +26,7 @@ from pytest_pveha.record.kinds import Draw, GateCheck, RecordedApproval, RunOpen
 from pytest_pveha.record.rules import UNNUMBERED
 from pytest_pveha.terms import verdicts
 from pytest_pveha.terms.finding import Code, Finding, define, in_words
+from pytest_pveha.terms.left_out import RULED_OUT
 from pytest_pveha.terms.levels import Levels
 from pytest_pveha.terms.updates import WATCH
 from pytest_pveha.terms.verdicts import ALERTS, END, GATE, RUN, UNCOUNTED
@@ -283,7 +284,9 @@ def _overall(facts: Facts, tests: Sequence[TestVerdict]) -> list[Finding]:
         findings.append(CUT_OFF())
     elif (how := facts.close.exit_reason) != "finished":
         findings.append(UNFINISHED(why=facts.close.why or how or "the reason is unknown"))
-    if not any(test.id != GATE and test.verdict not in UNCOUNTED for test in tests):
+    # the readiness checks are the whole result if they were asked, and the live site then ruled the tests out
+    ruled_out = any(one.code == RULED_OUT.name for test in tests if test.id in facts.tests for one in test.findings)
+    if not any((ruled_out or test.id != GATE) and test.verdict not in UNCOUNTED for test in tests):
         findings.append(EMPTY())
     return findings + [one for fault in facts.faults if fault.test is None for one in fault_findings.of_heal(fault)]
 

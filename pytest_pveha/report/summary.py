@@ -224,6 +224,8 @@ def _sentence(verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]], na
     if word == "accepted":
         missing = sum(map(_is_not_selected, verdict["not_proven"]))
         more = f"; {_tests(missing)} {'was' if missing == 1 else 'were'} left out" if missing else ""
+        if not ran:
+            return f"Only the readiness checks ran, because the site's design rules out the selected tests{more}"
         return f"{_all(len(ran))} met {'its' if len(ran) == 1 else 'their'} objectives{more}"
     causes = [cause.text for cause in _causes(tests, word, names)]
     if word == "dirty":

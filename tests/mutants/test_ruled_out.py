@@ -63,6 +63,16 @@ def test_what_the_design_rules_out_is_not_applicable() -> None:
             assert question["verdict"] in ("warning", "not proven"), question
 
 
+def test_a_run_whose_only_test_is_ruled_out_warns_and_proves_nothing() -> None:
+    with whole_run.place() as here:
+        inventory = here.inventory(
+            {"storages": {"vault": {"redundant": True}}}, storages={"vault": {"type": "san", "no_path_retry": 3}}
+        )
+        outcome = planned_and_played(inventory, here, "test_guests_outlast_a_silent_server")
+    assert "[multipath-queueing]" in outcome.output
+    assert [cell for cell in outcome.verdict["coverage"]["cells"] if cell["proven"]] == []
+
+
 def test_fibre_channel_has_no_storage_network_to_fill() -> None:
     with whole_run.place() as here:
         inventory = here.inventory(
