@@ -26,6 +26,7 @@ NOT_IN_THE_CLUSTER = {
 
 ABOUT_THE_TEST = {
     "iscsi-path-timeout-short": "it matters only for the length of a test's cut",
+    "uplink-slower-than-nic": "only the load shows it",
     "guest-paused": "a paused guest without HA is no problem, unless a test has to restore it",
     "backup-running": "a backup is no problem; a test waits for it",
     "controller-is-a-guest": "it is about the machine that runs the tests",

@@ -13,6 +13,7 @@ from pytest_pveha.sim.defects import DEFECTS
 from pytest_pveha.sim.spec import SiteSpec
 from pytest_pveha.sim.timeline import Timeline
 from pytest_pveha.sim.world import Node, Refused, World
+from pytest_pveha.terms.verdicts import WORST_FIRST
 
 SEEDS = range(1, 61)
 ROOT = Path(__file__).parents[2]
@@ -471,7 +472,7 @@ def test_every_defect_says_who_catches_it() -> None:
     for name, defect in DEFECTS.items():
         assert defect.name == name
         assert (ROOT / defect.caught_by).is_file()
-        assert defect.verdict in ("rejected", "invalid", "inconclusive", "not proven", "dirty", "accepted")
+        assert defect.verdict in (*WORST_FIRST, "not applicable")
         assert defect.meaning
         assert defect.how_it_comes_about
 

@@ -16,9 +16,9 @@ STAMP = 1795811098
 
 
 def looking_at(manager: Manager, **ahead: float) -> Observer:
-    """Return an observer of n3 and of the nodes whose clocks are that many seconds ahead."""
+    """Return an observer of n3 and of the nodes whose clocks are that many seconds ahead. HA has a resource."""
     nodes = [fake_node(name, clock_offset=ClockOffset(by, 0.01)) for name, by in {"n3": 0.0, **ahead}.items()]
-    return fake_observer(nodes=nodes, cluster=dict(manager=manager))
+    return fake_observer(nodes=nodes, cluster=dict(manager=manager, wanted={"vm:103": "started"}))
 
 
 def verdict(lrm: Lrm, *, busy: bool, master_silent: int = 5) -> str:
