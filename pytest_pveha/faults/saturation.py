@@ -155,13 +155,15 @@ class Saturation(Fault):
             line = detached(quote(*limit, "nice", *login, *limit, "wc", "-c", "#", self.tag), "/dev/zero")
             wanted = math.ceil(max(speed for _, speed in nics) / STREAM)
             lines = [line] * min(max(wanted, STREAMS[0]), STREAMS[1])
-            site.clock.sleep(late)
             site.nodes[name].act(site.clock.deadline(READ), "sh", "-c", all_of(*lines))
 
+        delays = [STAGGER * receivers[:number].count(peer) for number, peer in enumerate(receivers)]
+        began = site.clock.now().mono
         with ExitStack() as tasks:  # side by side, or the last nodes would send for too short
-            for number, stream in enumerate(self.streams):
-                late = STAGGER * receivers[:number].count(receivers[number])
-                tasks.callback(site.clock.spawn(f"load-{number}", partial(start, stream, late)).join)
+            for late, stream in sorted(zip(delays, self.streams, strict=True)):
+                # this thread waits, so that no sender starts after an interrupted run has healed
+                site.clock.sleep_until(began + round(late * SECOND))
+                tasks.callback(site.clock.spawn(f"load-{stream[0]}-{stream[2]}", partial(start, stream, late)).join)
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether all senders run, and the receivers' NICs count the load. Whether it filled them shows at the end."""
