@@ -11,8 +11,9 @@ from pytest_pveha.errors import HarmSeen, NoEffect, SiteError
 from pytest_pveha.faults import rules
 from pytest_pveha.faults.crash import given_up, on_guard, reset_given_up
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, QuorumLoss, Reach, Undo
-from pytest_pveha.faults.network import KNET, check_addresses, check_device, check_free
+from pytest_pveha.faults.network import check_addresses, check_device, check_free
 from pytest_pveha.faults.news import ISOLATED
+from pytest_pveha.faults.rules import KNET
 from pytest_pveha.faults.safety.dead_man import ACT, kept_of
 from pytest_pveha.faults.verbs import Broken, Faults, FaultScenario, verb
 from pytest_pveha.handles import corosync

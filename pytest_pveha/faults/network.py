@@ -14,6 +14,7 @@ from pytest_pveha.faults import rules
 from pytest_pveha.faults.crash import given_up, on_guard, reset_given_up
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, QuorumLoss, Reach, Undo
 from pytest_pveha.faults.news import ISOLATED, LINK_LOST, News
+from pytest_pveha.faults.rules import KNET
 from pytest_pveha.faults.safety.dead_man import GRACE
 from pytest_pveha.faults.verbs import TRIAL_GRACE, TRIAL_LIMIT, Broken, Faults, FaultScenario, verb
 from pytest_pveha.handles import corosync
@@ -33,9 +34,6 @@ from pytest_pveha.terms.refusals import (
 )
 
 BOTH = "both"
-
-KNET = (5405, 5412)
-"""UDP ports of corosync's links 0 to 7: mcastport + link number, corosync.conf(5)."""
 
 SOON = 2.0
 """Seconds after the longest duration of a short cut at which the nodes undo it themselves."""
@@ -113,7 +111,7 @@ class Partition(Fault):
         return DeadMan.on_every(*(Undo(name, script) for name in (*self.cut_off, *self.rest)))
 
     def inject(self, observer: Observer) -> None:
-        for name in (*self.cut_off, *(self.rest if self.direction == BOTH else ())):
+        for name in (*self.cut_off * (self.direction != "out"), *self.rest * (self.direction != "in")):
             traffic = [self._traffic(name)]
             traffic += [rules.Traffic((self.device,), tcp=self.port)] if self.device else []
             rules.add(observer.site.nodes[name], self.tag, *traffic, deadline=observer.site.clock.deadline(READ))
@@ -124,7 +122,7 @@ class Partition(Fault):
         addresses = tuple(
             address for node, node_addresses in self.addresses if node in unheard - {name} for address in node_addresses
         )
-        return rules.Traffic(addresses, KNET, incoming=self.direction != "out", outgoing=self.direction != "in")
+        return rules.Traffic(addresses, KNET)
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether no node's corosync counts a node of another side; for a short cut or a pair, whether the links are

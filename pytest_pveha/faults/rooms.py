@@ -25,7 +25,6 @@ from pytest_pveha.faults.mains import (
     switch_on,
 )
 from pytest_pveha.faults.network import (
-    KNET,
     Partition,
     check_addresses,
     check_device,
@@ -46,6 +45,7 @@ from pytest_pveha.faults.power import (
     note_chassis,
     rescuers,
 )
+from pytest_pveha.faults.rules import KNET
 from pytest_pveha.faults.verbs import TRIAL_GRACE, TRIAL_LIMIT, Broken, Faults, FaultScenario, in_force, verb
 from pytest_pveha.handles import corosync
 from pytest_pveha.handles.bmc import PowerReading

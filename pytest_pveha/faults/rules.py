@@ -5,6 +5,10 @@ one chain, of its own name, so removing them can't touch other rules. A reboot r
 
 nft gets the rules as text, not as JSON (``nft -j``): both are applied in one transaction, and the text is shorter and
 is what operators see in ``nft list ruleset``.
+
+corosync's packets are only dropped as they arrive, which takes a link down on both sides. A drop on the way out makes
+their send fail with EPERM. If knet probes the MTU just then, it gives up all links to that node, and may take a minute
+to use them again after the cut (kronosnet 1.31: transport_udp.c, threads_pmtud.c). That can reset a whole cluster.
 """
 
 from __future__ import annotations
@@ -18,8 +22,14 @@ from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import ShellLine, each_of, quote, whatever_comes
 
+KNET = (5405, 5412)
+"""UDP ports of corosync's links 0 to 7: mcastport + link number, corosync.conf(5)."""
+
 EARLY = -300
 """Before connection tracking and all other rules, so that no other rule accepts the traffic (nft(8), hooks)."""
+
+Ports = tuple[str, str, str]
+"""The protocol, the end (dport or sport), and the port or range."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,8 +43,13 @@ class Traffic:
     tcp: int | None = None
     """A port that the other side listens on."""
 
-    def ports(self, *, leaving: bool) -> tuple[str, str, str] | None:
-        """Return the protocol, the end (dport or sport), and the port or range; None for all packets."""
+    @property
+    def leaves(self) -> bool:
+        """Whether any of it is dropped on its way out."""
+        return self.outgoing and not (self.udp and KNET[0] <= self.udp[0] <= KNET[1])
+
+    def ports(self, *, leaving: bool) -> Ports | None:
+        """Return the ports to match; None for all packets."""
         if self.tcp is not None:
             return "tcp", "dport" if leaving else "sport", str(self.tcp)
         return None if self.udp is None else ("udp", "dport", f"{self.udp[0]}-{self.udp[1]}")
@@ -119,14 +134,22 @@ def _ruleset(tag: str, traffic: Sequence[Traffic]) -> str:
 
 
 def _rules(traffic: Traffic, which: str, *, leaving: bool) -> list[str]:
-    if not (traffic.outgoing if leaving else traffic.incoming):
+    if not (traffic.leaves if leaving else traffic.incoming):
         return []
-    ports = traffic.ports(leaving=leaving)
-    match = f" {' '.join(ports)}" if ports else ""
     return [
-        f"        {'ip' if version == 4 else 'ip6'} {which} {{ {', '.join(addresses)} }}{match} counter drop"
+        f"        {'ip' if version == 4 else 'ip6'} {which} {{ {', '.join(addresses)} }}"
+        f"{''.join(f' {word}' for word in ports or ())} {'counter drop' if drops else 'accept'}"
         for version, addresses in _families(traffic.addresses).items()
+        for ports, drops in _verdicts(traffic, leaving=leaving)
     ]
+
+
+def _verdicts(traffic: Traffic, *, leaving: bool) -> list[tuple[Ports | None, bool]]:
+    """Return the ports of each rule in their order, and whether it drops them."""
+    ports = traffic.ports(leaving=leaving)
+    if leaving and ports is None:
+        return [(Traffic((), KNET).ports(leaving=True), False), (None, True)]
+    return [(ports, True)]
 
 
 def _chains(tag: str, traffic: Sequence[Traffic]) -> list[tuple[str, ...]]:
@@ -137,16 +160,19 @@ def _chains(tag: str, traffic: Sequence[Traffic]) -> list[tuple[str, ...]]:
             continue
         commands.append((tool, "-w", "-N", tag))
         for part in parts:
-            into, out = (_match(part.ports(leaving=leaving)) for leaving in (False, True))
+            into = _match(part.ports(leaving=False))
             for address in _families(part.addresses)[version]:
                 commands += [(tool, "-w", "-A", tag, "-s", address, *into, "-j", "DROP")] * part.incoming
-                commands += [(tool, "-w", "-A", tag, "-d", address, *out, "-j", "DROP")] * part.outgoing
+                commands += [
+                    (tool, "-w", "-A", tag, "-d", address, *_match(ports), "-j", "DROP" if drops else "RETURN")
+                    for ports, drops in _verdicts(part, leaving=True) * part.leaves
+                ]
         commands += [(tool, "-w", "-I", "INPUT", "-j", tag)] * any(part.incoming for part in parts)
-        commands += [(tool, "-w", "-I", "OUTPUT", "-j", tag)] * any(part.outgoing for part in parts)
+        commands += [(tool, "-w", "-I", "OUTPUT", "-j", tag)] * any(part.leaves for part in parts)
     return commands
 
 
-def _match(ports: tuple[str, str, str] | None) -> tuple[str, ...]:
+def _match(ports: Ports | None) -> tuple[str, ...]:
     if ports is None:
         return ()
     protocol, end, numbers = ports

@@ -11,8 +11,9 @@ from pytest_pveha.clock import READ
 from pytest_pveha.errors import RuledOut, SiteError, UsageError
 from pytest_pveha.faults import shaping
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, QuorumLoss, Reach, Undo
-from pytest_pveha.faults.network import KNET, SOON, check_addresses, everybody, spare
+from pytest_pveha.faults.network import SOON, check_addresses, everybody, spare
 from pytest_pveha.faults.news import ISOLATED, LINK_LOST, News
+from pytest_pveha.faults.rules import KNET
 from pytest_pveha.faults.safety.dead_man import GRACE
 from pytest_pveha.faults.safety.ring_guard import RingGuard
 from pytest_pveha.faults.verbs import Broken, Faults, FaultScenario, verb

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 from pathlib import Path
 
 import pytest
@@ -235,6 +236,20 @@ def test_the_simulated_nft_lists_a_fault_s_rules_as_real_nft_does(gate: PlayingG
     told(gate, "nft -f -", given=node.inputs[0])
     recorded = Path(__file__).parent / "recorded" / "nft-1.0.6-and-1.1.3.txt"
     assert told(gate, "nft list table inet pveha_0a1b2c3d_cut_1") == recorded.read_text("utf-8")
+
+
+@pytest.mark.parametrize("tool", ["nft", "iptables"])
+@pytest.mark.parametrize("udp", [None, rules.KNET, (5405, 5405)])
+def test_our_rules_drop_corosync_only_as_it_arrives(gate: PlayingGate, tool: str, udp: tuple[int, int] | None) -> None:
+    """A send that fails can keep knet off its links for a minute after the cut."""
+    node, world = fake(tool), gate.world
+    rules.add(node, "pveha-0a1b2c3d-cut-1", rules.Traffic((ADDRESS["pve2"],), udp), deadline=deadline())
+    for words in node.typed:
+        told(gate, shlex.join(words), given="".join(node.inputs))
+    one, other = world.nodes["pve1"], world.nodes["pve2"]
+    assert not world.network.hears(one, other, "udp", 5405, 5405)
+    assert world.network.hears(other, one, "udp", 5405, 5405)
+    assert world.network.hears(other, one, "tcp", 40000, 22) is (udp is not None)
 
 
 def test_a_rule_nobody_meets_counts_nothing(gate: PlayingGate) -> None:

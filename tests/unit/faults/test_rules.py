@@ -12,7 +12,7 @@ from pytest_pveha.errors import ProtocolError
 from pytest_pveha.faults import rules
 
 TAG = "pveha-0a1b2c3d-partition-1"
-TRAFFIC = rules.Traffic(("10.0.0.2", "fd00::2"), (5405, 5412))
+TRAFFIC = rules.Traffic(("10.0.0.2", "fd00::2"), (111, 112))
 
 
 def fake(*tools: str, name: str = "n1", **answers: str) -> Any:
@@ -50,13 +50,13 @@ def test_nft_drops_both_ways_and_counts() -> None:
         "table inet pveha_0a1b2c3d_partition_1 {\n"
         "    chain from {\n"
         "        type filter hook input priority -300; policy accept;\n"
-        "        ip saddr { 10.0.0.2 } udp dport 5405-5412 counter drop\n"
-        "        ip6 saddr { fd00::2 } udp dport 5405-5412 counter drop\n"
+        "        ip saddr { 10.0.0.2 } udp dport 111-112 counter drop\n"
+        "        ip6 saddr { fd00::2 } udp dport 111-112 counter drop\n"
         "    }\n"
         "    chain to {\n"
         "        type filter hook output priority -300; policy accept;\n"
-        "        ip daddr { 10.0.0.2 } udp dport 5405-5412 counter drop\n"
-        "        ip6 daddr { fd00::2 } udp dport 5405-5412 counter drop\n"
+        "        ip daddr { 10.0.0.2 } udp dport 111-112 counter drop\n"
+        "        ip6 daddr { fd00::2 } udp dport 111-112 counter drop\n"
         "    }\n"
         "}\n"
     ]
@@ -74,8 +74,8 @@ def test_one_way_is_one_chain() -> None:
 def test_without_nft_iptables_does_it() -> None:
     """A chain of the tag's name, and a jump to it from each side."""
     node = fake("iptables")
-    rules.add(node, TAG, rules.Traffic(("10.0.0.2",), (5405, 5412)), deadline=deadline())
-    ports = ("-p", "udp", "--dport", "5405:5412")
+    rules.add(node, TAG, rules.Traffic(("10.0.0.2",), (111, 112)), deadline=deadline())
+    ports = ("-p", "udp", "--dport", "111:112")
     assert node.typed == [
         ("iptables", "-w", "-N", TAG),
         ("iptables", "-w", "-A", TAG, "-s", "10.0.0.2", *ports, "-j", "DROP"),
