@@ -13,7 +13,7 @@ import pytest
 from pytest_pveha.failover.model import suitable
 from pytest_pveha.handles.cluster import Service
 from pytest_pveha.handles.guest import Guest, Guests, Nodes, Stranded
-from pytest_pveha.handles.ha_homes import keepable
+from pytest_pveha.handles.ha_homes import company, keepable
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.replicas import Replicas
 from pytest_pveha.handles.site import Site
@@ -80,12 +80,15 @@ class SiteGuests(Guests):
     def other_node_for(self, guest: Guest) -> Node:
         """Return a node to which this guest can move and where HA leaves it, in another room if there is one.
 
-        Skips the test if HA's rules allow no such node.
+        Skips the test if HA's rules allow no such node, or would take other guests along.
         """
         home = self.home_of(guest)
         rules = self._site.cluster.ha_rules()
         if why := rules.untold().get(guest.sid):
             pytest.skip(f"not proven: {why}")
+        along = {sid for together, sids in company(rules) if together and guest.sid in sids for sid in sids}
+        if partners := sorted(along - {guest.sid}):
+            pytest.skip(f"not applicable: HA would also move {', '.join(partners)}, which it keeps with {guest.sid}")
         allowed = rules.candidates().get(guest.sid, frozenset(self._site.nodes.names)) - {home.name}
         if not allowed:
             pytest.skip(f"not proven: by its rules {guest.sid} may run on no other node than {home.name}")

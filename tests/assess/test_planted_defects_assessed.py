@@ -25,7 +25,6 @@ NOT_IN_THE_CLUSTER = {
 """Defects that take more than root on the nodes."""
 
 ABOUT_THE_TEST = {
-    "iscsi-path-timeout-short": "it matters only for the length of a test's cut",
     "uplink-slower-than-nic": "only the load shows it",
     "guest-paused": "a paused guest without HA is no problem, unless a test has to restore it",
     "backup-running": "a backup is no problem; a test waits for it",

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
 import whole_run
 from whole_run import Outcome, Place
+
+from tests.mutants.sites import SITES
 
 WITHOUT_SYSRQ = """
 from pytest_pveha.sim.defects import defect
@@ -71,6 +74,16 @@ def test_a_run_whose_only_test_is_ruled_out_warns_and_proves_nothing() -> None:
         outcome = planned_and_played(inventory, here, "test_guests_outlast_a_silent_server")
     assert "[multipath-queueing]" in outcome.output
     assert [cell for cell in outcome.verdict["coverage"]["cells"] if cell["proven"]] == []
+
+
+@pytest.mark.slow
+def test_an_iscsi_session_that_gives_up_early_is_not_cut() -> None:
+    blocks, simulator = SITES["iscsi"]
+    with whole_run.place() as here:
+        inventory = here.inventory(blocks, **simulator, defects=["iscsi-path-timeout-short"])
+        outcome = planned_and_played(inventory, here, "test_guests_outlast_a_silent_server")
+    assert result(outcome, "silent_server") == {("not applicable", "ruled-out")}
+    assert "/sys/class/iscsi_session/session1/recovery_tmo" in str(outcome.verdict["tests"])
 
 
 def test_fibre_channel_has_no_storage_network_to_fill() -> None:

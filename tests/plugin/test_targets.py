@@ -115,6 +115,14 @@ def test_an_idle_master_loses_power_and_hands_over_for_the_partition() -> None:
     assert node in ("pve1", "pve2")
 
 
+def test_a_guest_that_would_take_its_partner_along_is_not_moved() -> None:
+    together = {"together": {"affinity": "positive", "guests": ["vm:101", "vm:102"]}}
+    guests = [{"id": f"vm:{number}", "node": "pve1"} for number in (101, 102)]
+    with whole_run.place() as here:
+        _, targets = planned(here, ONE_EACH, {"rules": together, "guests": guests}, "-k", "test_relocated")
+    assert targets.keys() == {"test_relocated[vm:103]"}
+
+
 WITHOUT_BACKUP = """
 from dataclasses import replace
 from pytest_pveha.sim.defects import defect

@@ -348,11 +348,8 @@ def ha_thrashes_in_stall(site: Site) -> None:
 @defect(
     "the nodes fail an iSCSI request after 5 s without a path, so a short cut would make guests read-only",
     "somebody copied replacement_timeout = 5 from a guide for multipath",
-    caught_by="suites/storage/test_shared_storage.py::test_guests_outlast_a_silent_server[vault]",
-    verdict="not proven",
-    finds="refused",
-    naming=("pve1", "replacement_timeout", "/sys/class/iscsi_session/session1/recovery_tmo"),
-    site="iscsi",
+    caught_by="tests/mutants/test_ruled_out.py",
+    verdict="not applicable",
 )
 def iscsi_path_timeout_short(site: Site) -> None:
     site.replace("path_timeout", lambda seconds, storage: 5.0)
