@@ -70,7 +70,7 @@ def run_command(
     """
     pipe = subprocess.PIPE
     with (
-        _killer() as kill_if_we_die,
+        _killer() as tell_the_killer,
         subprocess.Popen(
             words,
             cwd=folder,
@@ -80,11 +80,11 @@ def run_command(
             bufsize=0,
             env={**without_secrets(), **environment},
             start_new_session=True,  # it can't prompt, and Ctrl-C neither looks like an outage nor ends a power-on
+            preexec_fn=tell_the_killer,  # takes no lock; we may die before we learn the process id
         ) as process,
     ):
         in_time = False
         try:
-            kill_if_we_die(process.pid)
             in_time, output, errors = _follow(process, text.encode(errors="replace"), deadline, children, at_most)
         finally:
             if not (in_time and children == "leave"):
@@ -94,8 +94,8 @@ def run_command(
 
 
 @contextmanager
-def _killer() -> Iterator[Callable[[int], object]]:
-    """Yield a function that names a process group, which is killed if we die while this is open.
+def _killer() -> Iterator[Callable[[], object]]:
+    """Yield a function for a new group's leader to call. Its group is killed if we die or are interrupted meanwhile.
 
     Otherwise the late power-off of a killed run could follow the supervisor's power-on.
     """
@@ -109,11 +109,13 @@ def _killer() -> Iterator[Callable[[int], object]]:
         start_new_session=True,
     ) as killer:
         assert killer.stdin is not None
-        write = killer.stdin.write
+        descriptor = killer.stdin.fileno()
         try:
-            yield lambda group: write(b"%d\n" % group)
-        finally:
+            yield lambda: os.write(descriptor, b"%d\n" % os.getpid())
+        except OSError:  # the command didn't start, and its id is free for others
             killer.kill()
+            raise
+        killer.kill()
 
 
 def _follow(

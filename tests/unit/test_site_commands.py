@@ -58,10 +58,18 @@ def test_children_die_at_the_timeout(use: Use, child: Child, monkeypatch: pytest
     assert (child.says(), child.says()) == (b"began\n", b"")
 
 
+STILL_STARTING = (
+    "import subprocess, time; start = subprocess.Popen.__enter__;"
+    "subprocess.Popen.__enter__ = lambda new: (time.sleep(60 * (new.args == sys.argv[1:])), start(new))[1];"
+)
+"""The command runs, but we haven't got its process id yet: a busy machine makes that moment long."""
+
+
+@pytest.mark.parametrize("moment", ["", STILL_STARTING], ids=["running", "starting"])
 @pytest.mark.parametrize("signal", [2, 9])
-def test_children_die_when_we_are_interrupted_or_killed(child: Child, signal: int) -> None:
+def test_children_die_when_we_are_interrupted_or_killed(child: Child, signal: int, moment: str) -> None:
     program = (
-        "import signal, sys; from pytest_pveha import clock, site_commands;"
+        f"import signal, sys; from pytest_pveha import clock, site_commands;{moment}"
         "signal.signal(2, signal.default_int_handler);"
         "site_commands.run_command(sys.argv[1:], clock.LiveClock().deadline(60))"
     )
