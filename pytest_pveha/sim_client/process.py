@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+import select
 import shutil
 import subprocess
 import sys
@@ -19,6 +20,7 @@ from itertools import zip_longest
 from pathlib import Path
 from typing import Any
 
+from pytest_pveha import linux
 from pytest_pveha.errors import SiteError, UsageError
 from pytest_pveha.inventory import InventoryFile, simulator_spec
 from pytest_pveha.inventory.hardware import Operator, Switch
@@ -29,6 +31,9 @@ from pytest_pveha.inventory.storage import StorageFailover
 from pytest_pveha.inventory.workload import Probe
 from pytest_pveha.record.open_runs import open_runs
 from pytest_pveha.sim_client.clock import SiteClock, stop_site
+
+ENDS = 10
+"""Real seconds that a site may take to end."""
 
 _started: list[subprocess.Popen[bytes]] = []
 """Processes of sites that this process started. They may outlive it; ``start`` reaps those that have ended."""
@@ -60,8 +65,12 @@ class Embedded:
             return ""
 
     def stop(self) -> None:
-        """Ask the site's process to end."""
-        stop_site(self.runtime / "baton")
+        """End the site's process, and wait for that: otherwise the next command could attach to it."""
+        with contextlib.suppress(ProcessLookupError), os.fdopen(linux.pidfd_open(self.pid), "rb") as ended:
+            stop_site(self.runtime / "baton")
+            waiting = select.poll()
+            waiting.register(ended, select.POLLIN)
+            waiting.poll(1000 * ENDS)
 
 
 def runtime_directory(inventory: InventoryFile, environ: Mapping[str, str] = os.environ) -> Path:

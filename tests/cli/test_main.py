@@ -16,7 +16,6 @@ from real_style import write
 
 from pytest_pveha import __version__, cli
 from pytest_pveha.cli import parsed
-from pytest_pveha.clock import LiveClock
 from pytest_pveha.inventory import json_schema
 from pytest_pveha.judge.schema import verdict_schema
 
@@ -90,11 +89,7 @@ def test_an_interrupted_check_ends_the_site_it_started(shell: Shell) -> None:
             break
     process.communicate(timeout=BACKSTOP)
     assert process.returncode in (0, 143)
-    clock, runtime = LiveClock(), Path(shell.environment["PVEHA_RUNTIME"])
-    deadline = clock.deadline(BACKSTOP)
-    while list(runtime.glob("pveha-*/*/site.json")):  # the site answers first, and ends then
-        assert not deadline.expired()
-        clock.sleep(0.01)
+    assert not list(Path(shell.environment["PVEHA_RUNTIME"]).glob("pveha-*/*/site.json"))
 
 
 def test_help_does_not_import_the_heavy_libraries() -> None:
