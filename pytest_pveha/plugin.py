@@ -73,6 +73,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group.addoption("--pveha-plan", action="store_true", help="say what would be broken, and run no test at all")
     group.addoption("--pveha-plan-json", metavar="FILE", help="with --pveha-plan: the plan goes to that file too")
     group.addoption("--pveha-plan-consent", action="store_true", help="with --pveha-plan: the consent that it needs")
+    group.addoption(
+        "--pveha-plan-site-reset", action="store_true", help="with --pveha-plan: also tests that may reset all nodes"
+    )
     group.addoption("--pveha-no-connect", action="store_true", help="with --pveha-plan: from the inventory alone")
     group.addoption("--pveha-campaign", metavar="N", type=int, help="N scenarios, drawn at random from the selection")
     group.addoption("--pveha-seed", metavar="S", type=int, help="with --pveha-campaign: which draw; default: 1")

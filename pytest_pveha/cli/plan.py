@@ -43,6 +43,9 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         "--consent", action="store_true", help="also print the inventory's block consent that this plan needs"
     )
     parser.add_argument(
+        "--site-reset", action="store_true", help="also plan the tests that may reset all nodes, and ask for them"
+    )
+    parser.add_argument(
         "--no-connect",
         action="store_true",
         help="plan from the inventory alone: roles have no nodes yet, and guests are on their preferred nodes",
@@ -67,6 +70,7 @@ def command(options: argparse.Namespace) -> list[str]:
     words += [f"--pveha-node={options.node}"] if options.node else []
     words += [f"--pveha-plan-json={options.json}"] if options.json else []
     words += ["--pveha-plan-consent"] if options.consent else []
+    words += ["--pveha-plan-site-reset"] if options.site_reset else []
     words += ["--pveha-no-connect"] if options.no_connect else []
     detail = "-v" if options.verbose else "-qq"
     return [*pytest_command(options.tests), detail, "--no-header", *words, *with_paths(options.tests)]

@@ -9,7 +9,7 @@ from ipaddress import ip_address, ip_network
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults import rules
-from pytest_pveha.faults.fault import CephLoss, Danger, DeadMan, Fault, GuestLoss, Reach, Undo
+from pytest_pveha.faults.fault import CephLoss, Danger, DeadMan, Effect, Fault, GuestLoss, Reach, Undo
 from pytest_pveha.faults.network import check_addresses, check_free, none_left, remove_rules
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
 from pytest_pveha.handles.ceph import shell
@@ -181,6 +181,7 @@ class CephNetworkCut(Fault):
     alert_topic = "ceph"
     family = "network"
     danger = Danger.NETWORK
+    effect = Effect.NONE
     undo = (
         "on every node: nft delete table inet TAG (with _ for -), or iptables -D INPUT -j TAG; iptables -D OUTPUT -j "
         "TAG; iptables -F TAG; iptables -X TAG; then systemctl start ceph-osd@N where one does not run"

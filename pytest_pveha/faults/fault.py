@@ -6,7 +6,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Hashable, Iterable
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import asdict, astuple, dataclass, field, replace
-from enum import IntEnum
+from enum import Enum, IntEnum, auto
 from functools import reduce
 from inspect import get_annotations
 from itertools import product
@@ -169,6 +169,24 @@ class Danger(IntEnum):
     FILES = 7
 
 
+class Effect(Enum):
+    """What a fault does to the guests of its target, on a cluster that works as it should."""
+
+    NONE = auto()
+    CRASH = auto()
+    """They stop uncleanly."""
+    RESET = auto()
+    """They stop uncleanly if the fault lasts until a watchdog resets their node."""
+    REBOOT = auto()
+    """Their node shuts down and returns at once. HA's shutdown policy decides about HA guests."""
+    POWER_OFF = auto()
+    """The same for a node that stays off for a while."""
+    MOVE = auto()
+    """HA moves those that it manages to other nodes."""
+    OFFLINE = auto()
+    """They run on, and nobody reaches them."""
+
+
 @dataclass(frozen=True, slots=True)
 class Undo:
     """What a node does by itself if we died."""
@@ -235,6 +253,9 @@ class Fault(ABC):
 
     spares_guests: ClassVar[bool] = False
     """Whether all guests are meant to run on, whatever its arguments. Otherwise a plan lists those of its target."""
+
+    effect: ClassVar[Effect] = Effect.CRASH
+    """What a plan counts for these guests, unless the fault spares them or its family is storage or restore."""
 
     hits: ClassVar[str] = "node"
     """The field that names what it hits: ``node``, ``nodes``, a guest (``sid``), a ``storage`` or a ``switch``; empty

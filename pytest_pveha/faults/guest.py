@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import RuledOut, SiteError
-from pytest_pveha.faults.fault import Danger, DeadMan, Fault, GuestLoss, Reach, Undo
+from pytest_pveha.faults.fault import Danger, DeadMan, Effect, Fault, GuestLoss, Reach, Undo
 from pytest_pveha.faults.ha_requests import request
 from pytest_pveha.faults.news import News
 from pytest_pveha.faults.repairs import note_repair
@@ -125,6 +125,7 @@ class GuestMoved(Fault):
     is_routine = True
     family = "guest"
     danger = Danger.GUESTS
+    effect = Effect.MOVE
     undo = (
         "ha-manager migrate SID HOME; and where the plan says that failback was 1 or default: "
         "ha-manager set SID --failback 1"
@@ -228,6 +229,7 @@ class BridgeDown(Fault):
     kind = "bridge-down"
     family = "guest"
     danger = Danger.NETWORK
+    effect = Effect.OFFLINE
     undo = "on the node: ip link set dev NIC up"
     takes = 140.0
     hits = "sid"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from pytest_pveha.errors import SiteError
-from pytest_pveha.faults.fault import Danger, DeadMan, Fault, GuestLoss, Reach, Undo
+from pytest_pveha.faults.fault import Danger, DeadMan, Effect, Fault, GuestLoss, Reach, Undo
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import ShellLine, all_of, piped, quote
@@ -38,6 +38,7 @@ class Maintenance(Fault):
     kind = "maintenance"
     family = "maintenance"
     danger = Danger.MAINTENANCE
+    effect = Effect.MOVE
     undo = (
         "on any node: ha-manager crm-command node-maintenance disable NODE; and where `ha-manager status` still calls "
         "the LRM of NODE maintenance a minute later, there: systemctl restart pve-ha-lrm"

@@ -12,7 +12,7 @@ from pytest_pveha.clock import READ
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults import rules
 from pytest_pveha.faults.crash import given_up, on_guard, reset_given_up
-from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, QuorumLoss, Reach, Undo
+from pytest_pveha.faults.fault import Act, Danger, DeadMan, Effect, Fault, QuorumLoss, Reach, Undo
 from pytest_pveha.faults.news import ISOLATED, LINK_LOST, News
 from pytest_pveha.faults.rules import KNET
 from pytest_pveha.faults.safety.dead_man import GRACE
@@ -50,6 +50,7 @@ class Partition(Fault):
     kind = "partition"
     family = "network"
     danger = Danger.NETWORK
+    effect = Effect.RESET
     undo = (
         "on every node: nft delete table inet TAG (with _ for -), or iptables -D INPUT -j TAG; "
         "iptables -D OUTPUT -j TAG; iptables -F TAG; iptables -X TAG"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from pytest_pveha.errors import SiteError
-from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, Reach, Undo
+from pytest_pveha.faults.fault import Act, Danger, DeadMan, Effect, Fault, Reach, Undo
 from pytest_pveha.faults.news import CUT_OFF, FENCED, NODE_LOST, News
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
 from pytest_pveha.handles.node import Node
@@ -33,6 +33,7 @@ class ServiceStopped(Fault):
     kind = "service-stopped"
     family = "process"
     danger = Danger.ARMED
+    effect = Effect.NONE
     undo = "on the node: systemctl start UNIT"
     takes = 240.0
     news = News(on_victims=(*CUT_OFF, "daemon-failed"), anywhere=NODE_LOST, about_victims=FENCED)
@@ -105,6 +106,7 @@ class ServiceRestarted(Fault):
     is_routine = True
     family = "process"
     danger = Danger.ARMED
+    effect = Effect.NONE
     undo = "on the node: systemctl start UNIT"
     takes = 240.0
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import SiteError
-from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, Reach
+from pytest_pveha.faults.fault import Act, Danger, DeadMan, Effect, Fault, Reach
 from pytest_pveha.faults.ha_requests import request
 from pytest_pveha.faults.news import BOOTS, POWER_LOST, News
 from pytest_pveha.faults.power import LINGERING, PowerCut
@@ -45,6 +45,7 @@ class CleanReboot(Fault):
     kind = "clean-reboot"
     family = "maintenance"
     danger = Danger.MAINTENANCE
+    effect = Effect.REBOOT
     undo = (
         "wait until the node is back, or switch it on if it is off; if a guest keeps it from going down: "
         "ha-manager set SID --state stopped"
@@ -103,6 +104,7 @@ class CleanPowerOff(Fault):
     kind = "clean-power-off"
     family = "maintenance"
     danger = Danger.POWER
+    effect = Effect.POWER_OFF
     undo = "power the node on at its BMC, once it is off: ipmitool … chassis power on"
     takes = 420.0
     news = POWER_LOST

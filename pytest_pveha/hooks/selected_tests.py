@@ -176,6 +176,7 @@ class SelectedTests:
         self._keep_preset(items)
         self._leave_out_not_granted(items)
         self._leave_out_unprovable(items)
+        self._leave_out_site_resets(items)
         self._leave_out_surplus(items)
         self._keep_rest(items)
         if self.campaign is not None and self._inventory is not None:
@@ -263,6 +264,29 @@ class SelectedTests:
             if kinds := lacking.intersection(test.declared.families if test.declared else ()):
                 self._not_granted.append(test.row(why.NOT_GRANTED(kind=min(kinds))))
                 items.remove(test.item)
+
+    def _leave_out_site_resets(self, items: list[pytest.Item]) -> None:
+        """Remove the tests that may reset the whole site, unless somebody asked for them. The run is whole without.
+
+        To select nothing else is to ask for them.
+        """
+        breaking = [test for test in suite_tests(items) if test.declared is not None]
+        resetting = [test for test in breaking if test.declared and test.declared.site_reset]
+        if not self._takes_site_resets and len(resetting) < len(breaking):
+            self._not_granted += [test.row(why.RESET_NOT_GRANTED()) for test in resetting]
+            removed = {test.item for test in resetting}
+            items[:] = [item for item in items if item not in removed]
+
+    @property
+    def _takes_site_resets(self) -> bool:
+        """Whether the options or the consent ask for such tests. A new consent doesn't inherit that from an old one."""
+        if only_plans(self._config):
+            if self._config.getoption("--pveha-plan-site-reset"):
+                return True
+            if self._config.getoption("--pveha-plan-consent"):
+                return False
+        consent = self._inventory.model.consent if self._inventory is not None else None
+        return consent is None or consent.site_reset
 
     def _leave_out_unprovable(self, items: list[pytest.Item]) -> None:
         """Remove the selected tests that the site can't pass for want of redundancy."""
@@ -442,11 +466,8 @@ class SelectedTests:
             not_applicable=self._not_applicable,
             waived=self._waived,
             unprovable=self._unprovable,
-            not_asked=[
-                *(test.row(why.ONLY_LOOKS()) for test in omitted if test.id not in listed),
-                *self._covered,
-                *self._not_granted,
-            ],
+            not_asked=[*(test.row(why.ONLY_LOOKS()) for test in omitted if test.id not in listed), *self._covered],
+            not_granted=self._not_granted,
             wanted=to_prove([test for test in known if test.not_applicable is None], self._inventory),
             history=self._history,
             destructive=destructive,

@@ -24,8 +24,10 @@ from pytest_pveha.hooks.terminal_prompt import Prompt
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.verdict import Verdict
 from pytest_pveha.overview.index import list_site
+from pytest_pveha.planning.decision import Knowledge
 from pytest_pveha.planning.pace import read_pace
 from pytest_pveha.planning.preview import Preview, estimate, first_loss_notice, only_plans, with_ceph
+from pytest_pveha.report.plan import not_granted
 from pytest_pveha.report.words import clean
 from pytest_pveha.run.current import OPEN_RUN
 from pytest_pveha.run.folder import RunFolder
@@ -139,6 +141,8 @@ class RunSession:
         run_folder.plan = preview.document(asked, tests, scene)
         if asked.destructive:
             self._outcomes.pace = read_pace(run.site)
+            known = Knowledge(inventory, asked.history, scene)
+            run_folder.plan = preview.priced(run_folder.plan, tests, known, self._outcomes.pace, {})
         expected = estimate(tests, asked.history.seconds, self._outcomes.pace, with_ceph(scene, run.observer, tests))
         self._outcomes.estimate = expected
         if run_folder.approved is not None:
@@ -157,6 +161,8 @@ class RunSession:
         if not expected.tests:
             return
         self._progress.line(f"estimate: {expected}")
+        for line in not_granted(asked.not_granted):
+            self._progress.line(line)
         if not self._prompt.listens and (notice := first_loss_notice(inventory, asked.history, tests)):
             self._progress.line(f"warning: {notice}", yellow=True)
         if left_out(inventory, self._selected.scope):

@@ -124,7 +124,8 @@ class Consent(Block):
     storage_cut: PositiveDuration = 30.0
     """Longest time for which a storage server may be cut off."""
     site_reset: bool = False
-    """Allows tests that may reset more nodes than their target."""
+    """Allows tests that may reset more nodes than their target, up to the whole cluster. Without it a run leaves them
+    out and names them, or refuses them if no other is selected. `plan --consent --site-reset` asks for it."""
     combined: bool = False
     """Allows a second fault while the site recovers from the first."""
     after_first_loss: Literal["ask", "continue"] | None = None

@@ -38,7 +38,6 @@ class Downtime:
 
 def guest_outages(facts: Facts) -> list[dict[str, Any]]:
     """Return the rows of verdict.json, in the order of time. An event's outages are listed once, under its id."""
-    tests = {test.event or test.id: test for test in facts.tests.values() if test.faults}
     rows = [
         (
             outage.spell.begin[1],
@@ -52,11 +51,16 @@ def guest_outages(facts: Facts) -> list[dict[str, Any]]:
                 "observed": outage.observed,
             },
         )
-        for name, test in tests.items()
+        for name, test in broken_tests(facts).items()
         for sid, home in scene.running(test).items()
         for outage in _of_guest(test, sid)
     ]
     return [row for _, row in sorted(rows, key=lambda row: (row[0], row[1]["guest"]))]
+
+
+def broken_tests(facts: Facts) -> dict[str, TestFacts]:
+    """Return the tests with faults by their ids. Of those that judge one event, return one under the event's id."""
+    return {test.event or test.id: test for test in facts.tests.values() if test.faults}
 
 
 def _of_guest(test: TestFacts, sid: str) -> Iterator[Downtime]:
@@ -65,7 +69,7 @@ def _of_guest(test: TestFacts, sid: str) -> Iterator[Downtime]:
     suspect = [*(gap.possibly for gap in gaps), *history.moves(test, sid)]
     probed = [one for one in _probed(test, sid) if one.low or touches(one.spell.possibly, suspect)]
     yield from probed
-    migrations = _live_migrations(test, sid)
+    migrations = live_migrations(test, sid)
     for gap in gaps:
         tasks = [task for task in migrations if gap.end[1] < NEVER and touches(gap.end, [task])]
         if any(touches(one.spell.possibly, [gap.possibly, *tasks]) for one in probed):
@@ -99,17 +103,22 @@ def _probed(test: TestFacts, sid: str) -> list[Downtime]:
 
 def _without_process(test: TestFacts, sid: str) -> Iterator[Spell]:
     """Yield the time between each of the guest's processes and the next one. In a live migration they overlap."""
-    nodes = {history.node_of(seen) for seen in test.told(seen_name("runs", sid))}
-    stays = [
-        replace(stay, end=_died_with_node(test, node, stay.end))
-        for node in sorted(nodes)
-        for stay in spells_of(test, seen_name("runs", sid, node), "running", NEVER)
-    ]
-    stays.sort(key=lambda stay: stay.begin[1])
+    stays = [stay for _, stay in stays_of(test, sid)]
     last_look = max((run.last for run in test.runs), default=0) if stays and stays[-1].end[0] < NEVER else 0
     for stay, following in zip(stays, [*(stay.begin for stay in stays[1:]), (last_look, NEVER)], strict=False):
         if stay.end[0] < NEVER:
             yield Spell((min(stay.end[0], following[0]), min(stay.end[1], following[1])), following)
+
+
+def stays_of(test: TestFacts, sid: str) -> list[tuple[str, Spell]]:
+    """Return the node and the time of each of the guest's processes, in the order of their starts."""
+    nodes = {history.node_of(seen) for seen in test.told(seen_name("runs", sid))}
+    stays = [
+        (node, replace(stay, end=_died_with_node(test, node, stay.end)))
+        for node in sorted(nodes)
+        for stay in spells_of(test, seen_name("runs", sid, node), "running", NEVER)
+    ]
+    return sorted(stays, key=lambda stay: stay[1].begin[1])
 
 
 def _died_with_node(test: TestFacts, node: str, end: Span) -> Span:
@@ -126,7 +135,7 @@ def _died_with_node(test: TestFacts, node: str, end: Span) -> Span:
     return end[0], min(silent, default=end[1])
 
 
-def _live_migrations(test: TestFacts, sid: str) -> list[Span]:
+def live_migrations(test: TestFacts, sid: str) -> list[Span]:
     """Return when a VM's migration started its process on the target. A relocation starts it afterwards."""
     number = GuestId.of(sid).number
     tasks = [(task.begin, task.end) for task in test.tasks or () if (task.type, task.id) == ("qmigrate", number)]

@@ -11,6 +11,7 @@ from pytest_pveha.judge.measured import Comparison
 from pytest_pveha.judge.phases import NAMES
 from pytest_pveha.judge.verdict import SCHEMA
 from pytest_pveha.terms.finding import LEVELS
+from pytest_pveha.terms.price import STOPS
 from pytest_pveha.terms.updates import CLEAN, RESET, UNKNOWN
 from pytest_pveha.terms.verdicts import UNCOUNTED, WORST_FIRST
 
@@ -55,6 +56,7 @@ def verdict_schema() -> dict[str, Any]:
                 "coverage": _coverage(),
                 "restores": _restores(),
                 "downtime": {"type": "array", "items": _outage()},
+                "stops": {"type": "array", "items": _stops()},
                 "left": _object(
                     {
                         "compared": {"type": "boolean"},
@@ -81,6 +83,7 @@ def verdict_schema() -> dict[str, Any]:
                 "levels",
                 "restores",
                 "downtime",
+                "stops",
             ),
         ),
     }
@@ -140,6 +143,10 @@ def _coverage() -> dict[str, Any]:
 def _outage() -> dict[str, Any]:
     texts = dict.fromkeys(("guest", "test", "observed"), _TEXT)
     return _object({**texts, "cause": {"enum": list(CAUSES)}, "began": _MOMENT, "low": _NUMBER, "high": _MAYBE_NUMBER})
+
+
+def _stops() -> dict[str, Any]:
+    return _object({"guest": _TEXT, **{key: {"type": "integer"} for key in STOPS}, "complete": {"type": "boolean"}})
 
 
 def _restores() -> dict[str, Any]:

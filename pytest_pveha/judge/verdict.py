@@ -15,6 +15,7 @@ from pytest_pveha.judge import fault_findings, old_lines, recorded, updates
 from pytest_pveha.judge.alerts import QUESTION, Alerted, alerted
 from pytest_pveha.judge.coverage import Coverage, coverage
 from pytest_pveha.judge.guest_outages import guest_outages
+from pytest_pveha.judge.guest_stops import guest_stops
 from pytest_pveha.judge.one_test import ABSENT, TestVerdict, judged
 from pytest_pveha.judge.recorded import NOT_THERE
 from pytest_pveha.judge.records import Facts, gather
@@ -111,6 +112,8 @@ class Verdict:
     """None if the run didn't check alerts."""
     downtime: Sequence[dict[str, Any]] = ()
     """Every outage of every guest."""
+    stops: Sequence[dict[str, Any]] = ()
+    """Each guest's crashes, clean restarts and live migrations."""
 
     @property
     def warnings(self) -> list[Finding]:
@@ -140,6 +143,7 @@ class Verdict:
             "coverage": self.coverage.to_json(),
             **({} if self.restores is None else {"restores": self.restores}),
             **({"downtime": list(self.downtime)} if self.downtime else {}),
+            **({"stops": list(self.stops)} if self.stops else {}),
             "left": self.left.to_json(),
             "levels": self.levels.to_json(),
             "time": None if self.spent is None else self.spent.to_json(),
@@ -217,6 +221,7 @@ def judge(lines: Sequence[Line]) -> Verdict:
         update=updates.as_json(facts),
         alerts=alerts,
         downtime=guest_outages(facts),
+        stops=guest_stops(facts),
         coverage=coverage(tests, facts),
         restores=None if opened.scope == WATCH else restores(tests, facts),
         levels=levels,

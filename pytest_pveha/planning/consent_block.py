@@ -90,13 +90,16 @@ def consent_block(
 
 
 def _window(inventory: InventoryFile, seconds: float, now: datetime) -> tuple[datetime, datetime]:
-    """Return the consent's window if it is still to come and long enough; otherwise one that is."""
+    """Return the consent's window if it is still to come and long enough; otherwise one that begins now.
+
+    That one is long enough for a run that starts by the next full hour.
+    """
     given = inventory.model.consent
     needed = STEP * -(-timedelta(seconds=seconds * RESERVE) // STEP or -1)
     if given is not None and now < given.not_before:
         return given.not_before, max(given.not_after, given.not_before + needed)
-    begin = now.replace(minute=0, second=0, microsecond=0) + timedelta(hours=1)
-    return begin, begin + needed
+    begin = now.replace(second=0, microsecond=0)
+    return begin, begin.replace(minute=0) + timedelta(hours=1) + needed
 
 
 def _text(value: str) -> str:

@@ -18,6 +18,7 @@ from pytest_pveha.errors import PvehaError, SiteError, UnsafeTarget
 from pytest_pveha.faults.safety.dry_run import DryRun
 from pytest_pveha.faults.safety.objections.survey import Terms
 from pytest_pveha.faults.shutdown import CleanPowerOff, CleanReboot
+from pytest_pveha.forecast.track_record import measured
 from pytest_pveha.handles.cluster import MAX_WORKERS
 from pytest_pveha.history import History, plain
 from pytest_pveha.inventory import InventoryFile, consent_refusal
@@ -32,8 +33,10 @@ from pytest_pveha.planning.onboot import changed_by_a_boot
 from pytest_pveha.planning.other_runs import ask_others
 from pytest_pveha.planning.pace import Pace, read_pace
 from pytest_pveha.planning.preflights import Preflights
+from pytest_pveha.planning.price import POLICIES, Rates, price
 from pytest_pveha.planning.readiness import ask_configuration
 from pytest_pveha.planning.rights import ask_rights
+from pytest_pveha.planning.strikes import Strikes
 from pytest_pveha.readiness.checks import blocking_checks
 from pytest_pveha.readiness.organisation import date_of
 from pytest_pveha.readiness.silent import each_node_asked
@@ -325,7 +328,25 @@ class Preview:
             not_applicable=asked.not_applicable,
             waived=asked.waived,
             unprovable=asked.unprovable,
+            not_granted=asked.not_granted,
         )
+
+    def priced(
+        self,
+        document: Document,
+        tests: Sequence[SuiteTest],
+        known: Knowledge,
+        pace: Pace,
+        decisions: Mapping[str, Decision],
+    ) -> Document:
+        """Return the plan with what those of its tests that will run cost the guests."""
+        scene, played = known.scene, list(_taking_time(_running(tests, decisions), known.scene))
+        subjects = [subject_of(test, known.fits(judging_with(test, tests))) for test in played]
+        new_consent = only_plans(self._config) and self._config.getoption("--pveha-plan-consent")
+        strikes = Strikes(self._inventory, scene, new_consent).of(zip(played, subjects, strict=True))
+        boots = {sid: longest for sid, (_, longest) in measured(known.history).boots.items()}
+        rates = Rates(scene, [pace.policy] if scene.connected else POLICIES, pace.boots, boots)
+        return {**document, "price": price(strikes, rates)}
 
     def approval(self, asked: Plan, tests: Sequence[SuiteTest]) -> Approved | None:
         """Return the second person's signature for what these tests break; None if none is needed.
@@ -437,7 +458,9 @@ class Preview:
         if self._config.getoption("--pveha-no-connect"):
             scene = declared_scene(inventory)
             document = self.document(asked, tests, scene)
-            decisions = _decide(Knowledge(inventory, asked.history, scene), document, tests)
+            known = Knowledge(inventory, asked.history, scene)
+            decisions = _decide(known, document, tests)
+            document = self.priced(document, tests, known, Pace(), decisions)
             return _Outlook(scene, document, decisions, self.missing(tests, LiveClock()))
         with visited(inventory) as site:
             scene = live_scene(site)
@@ -457,6 +480,7 @@ class Preview:
                 hands_over = any(len({*map(one.fit, inventory.model.nodes)}) > 1 for one in _subjects(tests, known))
                 notices += _avoided(known, document, tests)
                 decisions, pace = _decide(known, document, tests), read_pace(site)
+                document = self.priced(document, tests, known, pace, decisions)
             troubles += missing
             return _Outlook(known.scene, document, decisions, troubles, gate.warnings, notices, pace, hands_over)
 

@@ -1,13 +1,13 @@
-"""How long each guest was down in the run, and how much of that healing caused."""
+"""What the run cost each guest, as measured: crashes, clean restarts, live migrations and downtime."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from pytest_pveha.judge.guest_outages import CAUSES
 from pytest_pveha.report import words
 from pytest_pveha.terms import durations
+from pytest_pveha.terms.price import STOPS
 
 Row = Mapping[str, Any]
 
@@ -15,6 +15,10 @@ _NAMED: Final = 5
 """How many guests the terminal names."""
 _MOST_GUESTS, _MOST_OUTAGES = 100, 400
 """How many rows the report's tables have."""
+
+_CANT_TELL: Final = "can't tell"
+_UNCOUNTED: Final[Row] = {**dict.fromkeys(STOPS, 0), "complete": False}
+"""The stops of a guest in a verdict of an earlier version."""
 
 _UNSEEN: Final = "live migration only"
 _SEEN_BY: Final = {
@@ -26,18 +30,27 @@ _SEEN_BY: Final = {
 
 
 def table(verdict: Mapping[str, Any], names: Mapping[str, str]) -> dict[str, Any] | None:
-    """Return the report's section, with the worst guests first; None if no guest was down."""
-    guests = _by_guest(verdict)
-    shown = list(guests.items())[:_MOST_GUESTS]
-    outages = [row for _, rows in shown for row in rows][:_MOST_OUTAGES]
-    if not outages:
+    """Return the report's section, with the worst guests first; None if no guest was down and no fault injected."""
+    down, stops = _by_guest(verdict), {row["guest"]: row for row in verdict.get("stops") or ()}
+    hit = [sid for sid, row in stops.items() if not row["complete"] or any(row[key] for key in STOPS)]
+    guests = sorted(dict.fromkeys([*down, *hit]), key=lambda sid: -stops.get(sid, _UNCOUNTED)["crashes"])
+    if not guests and not stops:
         return None
+    shown = guests[:_MOST_GUESTS]
+    outages = [row for sid in shown for row in down.get(sid, ())][:_MOST_OUTAGES]
+
+    def figures(sids: Sequence[str]) -> dict[str, str]:
+        rows, counts = [row for sid in sids for row in down.get(sid, ())], [stops.get(sid, _UNCOUNTED) for sid in sids]
+        whole = _total(
+            rows, unseen=any(sid not in down or not stops.get(sid, {}).get("complete", True) for sid in sids)
+        )
+        return {**{key: _count(counts, key) for key in STOPS}, "downtime": whole, "healing": _total(rows, "healing")}
+
     return {
-        "guests": [
-            {"guest": words.named(sid, names), "times": len(rows), **{one: _total(rows, one) for one in CAUSES}}
-            for sid, rows in shown
-        ],
+        "guests": [{"guest": words.named(sid, names), **figures([sid])} for sid in shown],
+        "total": figures(guests),
         "more_guests": len(guests) - len(shown),
+        "spared": len(stops.keys() - {*guests}),
         "outages": [
             {
                 "guest": words.named(row["guest"], names),
@@ -49,16 +62,26 @@ def table(verdict: Mapping[str, Any], names: Mapping[str, str]) -> dict[str, Any
             }
             for row in outages
         ],
-        "more_outages": len(verdict["downtime"]) - len(outages),
+        "more_outages": sum(map(len, down.values())) - len(outages),
     }
 
 
 def lines(verdict: Mapping[str, Any]) -> list[str]:
-    """Return the line for the terminal, if any guest was down."""
-    guests = _by_guest(verdict)
+    """Return the lines for the terminal: how often guests stopped, if any may have, and which were down."""
+    guests, stops = _by_guest(verdict), verdict.get("stops") or ()
     told = [_in_short(sid, rows) for sid, rows in list(guests.items())[:_NAMED]]
     told += [f"{len(guests) - _NAMED} more in the report"] * (len(guests) > _NAMED)
-    return [words.clean(f"downtime: {'; '.join(told)}")] if told else []
+    counts = [_count(stops, key) for key in STOPS]
+    stopped = "guests' crashes: {}; clean restarts: {}; live migrations: {}".format(*counts)
+    return [stopped] * ({*counts} != {"0"}) + [words.clean(f"downtime: {'; '.join(told)}")] * bool(told)
+
+
+def _count(stops: Sequence[Row], key: str) -> str:
+    """Return the sum of one column. What wasn't watched throughout is never 0."""
+    count = sum(row[key] for row in stops)
+    if all(row["complete"] for row in stops):
+        return str(count)
+    return f"at least {count}" if count else _CANT_TELL
 
 
 def _in_short(sid: str, rows: Sequence[Row]) -> str:
@@ -77,13 +100,17 @@ def _middle(row: Row) -> float:
     return float(row["low"] if row["high"] is None else (row["low"] + row["high"]) / 2)
 
 
-def _total(rows: Sequence[Row], cause: str | None = None) -> str:
-    """Return the sum of the outages with that cause, or of all; empty if there is none."""
+def _total(rows: Sequence[Row], cause: str | None = None, *, unseen: bool = False) -> str:
+    """Return the sum of the outages with that cause, or of all; empty if there is none.
+
+    Args:
+        unseen: whether there may be more.
+    """
     rows = [row for row in rows if cause in (None, row["cause"])]
     if all(row["observed"] == "migration" for row in rows):
-        return _UNSEEN if rows else ""
+        return _CANT_TELL if unseen else _UNSEEN if rows else ""
     rows = [row for row in rows if row["observed"] != "migration"]
-    open_ended = any(row["high"] is None for row in rows)
+    open_ended = unseen or any(row["high"] is None for row in rows)
     return "at least " * open_ended + durations.duration(sum(map(_middle, rows)))
 
 

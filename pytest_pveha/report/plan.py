@@ -8,6 +8,7 @@ from datetime import datetime
 from itertools import groupby
 from typing import Any, Protocol
 
+from pytest_pveha.report.price import price_lines
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.finding import Finding
 
@@ -95,6 +96,8 @@ def plan_lines(
     if seconds is None:
         seconds = {_event(test): test["expected_seconds"] for test in destructive}
     lines = [*_head(document), ""]
+    if destructive and (price := document.get("price")) and price["guests"]:  # earlier plans lack the key
+        lines += [*price_lines(price), ""]
     if details:
         for number, test in enumerate(destructive, 1):
             refused = None if refusals is None else refusals.get(test["id"], ())
@@ -104,6 +107,7 @@ def plan_lines(
         lines += [*_page(document, destructive, seconds, outages or {}, barred), ""] if destructive else []
         lines += _left_out_in_short(document)
         lines += _refused_in_short(refusals or {})
+    lines += not_granted(document.get("not_granted") or ())
     looking = len(document["tests"]) - len(destructive)
     if looking:
         lines.append(f"{looking} more only look{'s' if looking == 1 else ''}")
@@ -219,6 +223,13 @@ def _left_out_in_short(document: Row) -> Iterator[str]:
     for reason, tests in unprovable.items():
         yield f"{_UNPROVEN}: {reason}"
         yield f"  tests: {_names(tests)}"
+
+
+def not_granted(rows: Sequence[Row]) -> Iterator[str]:
+    """Yield the tests that are left out for want of a consent of their own, and how to ask for it."""
+    for reason, remedy in dict.fromkeys((row["reason"], row["finding"]["remedy"]) for row in rows):
+        yield f"not covered, because {reason}: {_names([row['id'] for row in rows if row['reason'] == reason])}"
+        yield f"  what to do: {remedy}"
 
 
 def _refused_in_short(refusals: Refusals) -> Iterator[str]:

@@ -373,12 +373,12 @@ def _gaps(verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]]) -> Ite
     broke = any(test["phases"] for test in tests)  # a wider scope is no advice for a run without faults
     if broke and verdict["scope"] == "covering":
         yield from _never_proven(verdict)
-    looking = sum(left_out.ONLY_LOOKS.name in row["left_out"] for row in verdict.get("requirements") or ())
-    if looking:
-        yield Open(
-            f"{looking} of the owner's questions need the readiness tests",
-            left_out.ONLY_LOOKS.remedy,
-        )
+    for code, needed in (
+        (left_out.RESET_NOT_GRANTED, "tests that may reset the whole site"),
+        (left_out.ONLY_LOOKS, "the readiness tests"),
+    ):
+        if count := sum(code.name in row.get("left_out", ()) for row in verdict.get("requirements") or ()):
+            yield Open(f"{count} of the owner's questions need {needed}", code.remedy)
     unseen = [item for item in rest if not _is_not_selected(item)]
     if unseen:
         measured = {claim["measure"] for test in tests for claim in test["claims"] if claim["verdict"] != "not proven"}

@@ -15,6 +15,7 @@ from typing import Any
 
 from pytest_pveha.errors import UsageError
 from pytest_pveha.faults.catalogue import by_kind
+from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.process import ServiceRestarted, ServiceStopped
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile, consent_refusals, grants, node_digest
@@ -160,7 +161,8 @@ def plan(
     """Return the plan of these tests, in their order.
 
     Args:
-        rest: lists of what would not run: ``not_selected``, ``not_applicable``, ``waived``, ``unprovable``.
+        rest: lists of what would not run: ``not_selected``, ``not_applicable``, ``waived``, ``unprovable``,
+            ``not_granted``.
     """
     consent = inventory.model.consent
     tests = list(_tests(inventory, scene, subjects))
@@ -237,8 +239,12 @@ def _tests(inventory: InventoryFile, scene: PlanScene, subjects: Sequence[Subjec
 def _spares_guests(declared: Declared) -> bool:
     """Return whether the test names its faults, and none of them can take a guest down."""
     known = by_kind()
-    faults = [known[kind] for kind in declared.breaks]
-    return bool(faults) and all(fault.spares_guests or fault.family in SPARING_FAMILIES for fault in faults)
+    return bool(declared.breaks) and all(spares_guests(known[kind]) for kind in declared.breaks)
+
+
+def spares_guests(fault: type[Fault]) -> bool:
+    """Return whether all guests are meant to run on during that fault."""
+    return fault.spares_guests or fault.family in SPARING_FAMILIES
 
 
 def _unseats(declared: Declared) -> bool:
@@ -254,7 +260,7 @@ def _next_masters(inventory: InventoryFile, scene: PlanScene, master: str, subje
     """Return the nodes of which the run makes one CRM master before the test; empty if it needs no other."""
     if subject.role is None or not _hands_over(inventory, subject, [master]):
         return ()
-    return leaders(subject.role, list(inventory.model.nodes), master, scene.busy, _rooms(inventory), subject.fit)
+    return leaders(subject.role, list(inventory.model.nodes), master, scene.busy, rooms_of(inventory), subject.fit)
 
 
 def _hands_over(inventory: InventoryFile, subject: Subject, masters: Sequence[str]) -> bool:
@@ -272,7 +278,7 @@ def _targets(inventory: InventoryFile, scene: PlanScene, master: str | None, sub
     """Return the test's target, or all candidates if it isn't known yet."""
     nodes = list(inventory.model.nodes)
     if subject.role is not None and master is not None:
-        rooms, found = _rooms(inventory), set[str]()
+        rooms, found = rooms_of(inventory), set[str]()
         for leading in _next_masters(inventory, scene, master, subject) or (master,):
             found.update(cast_side(subject.role, nodes, leading, scene.busy, rooms, hits, subject.fit) or nodes)
         return [name for name in nodes if name in found]
@@ -294,8 +300,8 @@ def _targets(inventory: InventoryFile, scene: PlanScene, master: str | None, sub
     return nodes
 
 
-def _rooms(inventory: InventoryFile) -> dict[str, list[str]]:
-    """The nodes of each room that the inventory names."""
+def rooms_of(inventory: InventoryFile) -> dict[str, list[str]]:
+    """Return the nodes of each room that the inventory names."""
     rooms: dict[str, list[str]] = {}
     for name, node in inventory.model.nodes.items():
         if node.room:

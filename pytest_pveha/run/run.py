@@ -235,7 +235,7 @@ class Run:
                 not_applicable=ListedTest.each(plan.not_applicable),
                 waived=ListedTest.each(plan.waived),
                 unprovable=ListedTest.each(plan.unprovable),
-                not_asked=ListedTest.each(plan.not_asked),
+                not_asked=ListedTest.each([*plan.not_asked, *plan.not_granted]),
                 objectives=as_json(self.declared),
                 levels=self.declared.levels.to_json(),
                 approval=None if approval is None else RecordedApproval.from_json(approval),

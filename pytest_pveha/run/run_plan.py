@@ -21,6 +21,8 @@ class Plan:
     """Selected tests that the site can't pass, because it lacks the redundancy that they put to the test."""
     not_asked: list[dict[str, Any]] = field(default_factory=list)
     """Tests that only look and were not selected. A run without them is still whole, but leaves questions open."""
+    not_granted: list[dict[str, Any]] = field(default_factory=list)
+    """Tests that need a consent of their own, and don't have it. A run without them is still whole, too."""
     wanted: list[dict[str, Any]] = field(default_factory=list)
     """What there is to prove: by which fault, in which role, of which node or guest."""
     history: History = field(default_factory=History)

@@ -91,6 +91,12 @@ def is_single(role: str) -> bool:
     return role in ("crm-master", "fullest") or place_of(role) > 0
 
 
+def side_size(role: str) -> int:
+    """Return how many nodes play a role that is no room, such as 3 for ``crm-master+2``."""
+    first, _, more = role.removeprefix("others-").rpartition("+")
+    return bool(first) + int(more) if more.isdigit() else 1
+
+
 def cast(
     role: str, nodes: Sequence[str], master: str, busy: Mapping[str, int], hits: Hits = NO_HITS, fit: Fits = any_node
 ) -> str | None:
@@ -175,7 +181,7 @@ def cast_side(
     first, _, more = role.removeprefix("others-").rpartition("+")
     if role.startswith("others-") or first:
         side = [*[master] * bool(first), *islice(_best_first(_others(nodes, master, busy, hits), fit), int(more))]
-        return tuple(side) if len(side) == bool(first) + int(more) and (not first or master in nodes) else None
+        return tuple(side) if len(side) == side_size(role) and (not first or master in nodes) else None
     node = cast(role, nodes, master, busy, hits, fit)
     return None if node is None else (node,)
 

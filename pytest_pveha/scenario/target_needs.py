@@ -169,6 +169,12 @@ def other_node(asked: Asked, sid: str) -> object:
     return asked.guests.other_node_for(asked.guest(sid))
 
 
+@need("other-nodes", "guest", unproven=_NO_OTHER_NODE)
+def other_nodes(asked: Asked, sid: str) -> object:
+    """The same, for a test that migrates it to several nodes in turn, and never relocates it."""
+    return other_node.ask(asked, sid)
+
+
 @need("vm", "guest", "protected_vm")
 def vm(asked: Asked, sid: str) -> object:
     """It is a VM, for a live restore."""

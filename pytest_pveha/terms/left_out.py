@@ -41,6 +41,11 @@ ONLY_LOOKS: Final = _reason(
 NOT_GRANTED: Final = _reason(
     "not-granted", "the consent doesn't grant {kind}", "Have it granted, and add it to consent.faults"
 )
+RESET_NOT_GRANTED: Final = _reason(
+    "site-reset-not-granted",
+    "the consent doesn't grant site_reset",
+    "If all nodes and guests may be reset at once, ask for it: pveha plan INVENTORY --consent --site-reset",
+)
 UNPROVABLE: Final = _reason(
     "lacks-redundancy", "{why}", "Add that redundancy and describe it in the inventory, or waive the test"
 )

@@ -72,6 +72,7 @@ POWER_OFF: Final = "poweroff"
 ASK_TO_MOVE: Final = "hamigrate"
 BACKUP: Final = "vzdump"
 STARTS: Final = ("qmstart", "vzstart")
+HARD_STOPS: Final = ("qmstop", "vzstop")
 REMOVALS: Final = ("qmdestroy", "vzdestroy")
 START_ALL: Final = "startall"
 STOP_ALL: Final = "stopall"
@@ -84,7 +85,7 @@ TYPES: Final[Mapping[str, TaskType]] = {
     for names, kind in (
         (STARTS, TaskType(What.STARTED, "also by HA")),
         (("vzresume",), TaskType(What.STARTED)),
-        (("qmshutdown", "vzshutdown", "qmstop", "vzstop"), TaskType(_STOPS, "also by HA")),
+        (("qmshutdown", "vzshutdown", *HARD_STOPS), TaskType(_STOPS, "also by HA")),
         (("qmsuspend", "vzsuspend"), TaskType(What.DOWN | What.STOPPED)),
         (("qmpause",), TaskType(What.PAUSED)),
         (("qmreset",), TaskType(What.SILENT)),

@@ -26,7 +26,7 @@ def test_killed(guest, home, faults, run, objectives):
 
 
 @pytest.mark.destructive(blast="one guest", expected="1 min 30 s", breaks=("guest-moved",))
-@pytest.mark.needs(nodes=2, target="other-node")
+@pytest.mark.needs(nodes=2, target="other-nodes")
 def test_migrated_there_and_back(guest, home, guests, faults, run, objectives):
     """A guest responds after migration to nodes where its network is untried, and is down less than its RTO in all."""
     untried = guests.untried_nodes_for(guest)

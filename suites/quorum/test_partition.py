@@ -102,7 +102,7 @@ def test_short_cut_resets_nobody(minority, nodes, guests, ring, faults, run):
 
 @pytest.mark.destructive(blast="the nodes cut off, for some seconds", expected="40 s", breaks=("partition",))
 @pytest.mark.roles("other")
-@pytest.mark.needs(nodes=3, proxmox=False)
+@pytest.mark.needs(nodes=3, proxmox=False, target="harmless-cut")
 @pytest.mark.parametrize("direction", ["in", "out"])
 def test_one_way_cut_is_a_cut(minority, direction, nodes, guests, ring, faults, run):
     """Nodes that can only send, or only receive, lose quorum just like nodes that are cut off completely."""

@@ -98,7 +98,7 @@ def describe_and_plan(site: Somebody) -> None:
     shell, path = site.shell, site.shell.place / "my-site.yml"
     done = typed(shell, ANSWERS, "init", f"https://{INSIDE}", *site.access, "--output", path.name)
     assert done.returncode == 0, done.stdout + done.stderr
-    add_consent(shell, path)
+    add_consent(shell, path, "--site-reset")
     plan = shell.pveha("plan", path)
     assert plan.code == 0, plan.out + plan.err
 

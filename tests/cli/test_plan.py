@@ -16,6 +16,7 @@ from ruamel.yaml import YAML
 from pytest_pveha.evidence import sshsig
 from pytest_pveha.run.plan import canonical, digest
 from pytest_pveha.sim.defects import DEFECTS
+from pytest_pveha.terms.price import DAMAGE
 
 SUITES = str(ROOT / "suites" / "nodes" / "test_power_loss.py")
 ONE = "test_power_loss_of_one_node[other-1]"
@@ -62,7 +63,10 @@ def test_one_page_says_who_is_down_for_how_long(shell: Shell) -> None:
     """The loss of quorum comes last and takes every guest; what doesn't apply takes no time and sends no e-mail."""
     done = shell.pveha("plan", ROOT / "inventories" / "sim-hyperconverged.yml", "--scope", "covering")
     assert done.code == 0, done.out + done.err
-    assert len(done.lines) <= 60
+    table = done.lines[4 : done.lines.index("from   what breaks, where, and which guests go down")]
+    assert len(done.lines) - len(table) <= 60
+    assert [row.split()[0] for row in table[2:6]] == ["12", "11", "11", "44"], "crashes of three rows, and in all"
+    assert table[6:] == [DAMAGE, ""]
     assert "the loss of one node: HA guests may be down for their RTO (5 min to 8 min)" in done.lines
     last = done.lines.index("the loss of quorum: all guests may be down for up to 20 min")
     assert done.lines[last + 1].endswith("partition on the cluster (2 times): all nodes and guests (at risk: 7 guests)")
@@ -140,7 +144,7 @@ def test_a_plan_that_breaks_nothing_prints_no_consent(project: Shell) -> None:
 
 
 def test_the_consent_that_a_plan_needs(realish: Realish, project: Shell) -> None:
-    """The printed block is complete but for who allows it; pasted, it grants the plan as soon as its window opens."""
+    """The printed block is complete but for who allows it; pasted, it grants the plan at once."""
     described = realish.describe(consent=False)
     described["guests"] = [guest for guest in described["guests"] if guest["id"] != "vm:101"]
     done = project.pveha("plan", "--consent", write(described, project.place / "real.yml"))
@@ -156,10 +160,29 @@ def test_the_consent_that_a_plan_needs(realish: Realish, project: Shell) -> None
     given |= {"granted_by": "boss", "ticket": "CHG-1", "not_before": begin.isoformat(), "not_after": end.isoformat()}
     described["consent"] = given
     later = project.pveha("plan", write(described, project.place / "real.yml"))
-    refusals = [line for line in later.lines if line.startswith("REFUSED for")]
-    assert len(refusals) == 1
-    assert "consent.not_before: the window opens" in refusals[0]
+    assert later.code == 0, later.out
     assert "expect up to 6 fencing e-mails: Proxmox VE sends two for each node that HA fences" in later.lines
+
+
+def test_the_reset_of_the_site_needs_a_request_of_its_own(realish: Realish, shell: Shell) -> None:
+    """A new consent has it only with the option, or if no other test is selected. Without it, such tests are named."""
+    described = realish.describe()
+    described["consent"] |= {"site_reset": True, "bystanders": "all"}
+    inventory, both = write(described, shell.place / "real.yml"), "long_loss_of_quorum or test_power_loss_of_one_node"
+
+    def asked(*words: str) -> tuple[bool, list[str]]:
+        done, document = planned(shell, inventory, "--no-connect", *words)
+        assert ("--consent --site-reset" in done.out) is bool(document["not_granted"])
+        assert any(test["site_reset"] for test in document["tests"]) is not bool(document["not_granted"])
+        return "  site_reset: true" in done.lines, [row["finding"]["code"] for row in document["not_granted"]]
+
+    assert asked("--consent", "-k", both) == (False, ["site-reset-not-granted"])
+    assert asked("--consent", "--site-reset", "-k", both) == (True, [])
+    assert asked("--consent", "-k", "long_loss_of_quorum") == (True, [])
+    assert asked("-k", both) == (False, [])
+    described["consent"]["site_reset"] = False
+    write(described, inventory)
+    assert asked("-k", both) == (False, ["site-reset-not-granted"])
 
 
 def test_every_reason_is_told_before_the_window_opens(realish: Realish, project: Shell) -> None:

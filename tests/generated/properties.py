@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterator
 from itertools import pairwise
 from typing import Any
@@ -102,6 +103,21 @@ def _vmid(guest: dict[str, Any]) -> int:
     return int(guest["id"].partition(":")[2])
 
 
+def no_more_crashes_than_planned(site: Site, plan: Plan, night: Night) -> Iterator[str]:
+    """By the simulator's own record no guest stops uncleanly more often than planned, and as often as reported."""
+    price = (plan.document if night.number == 1 else night.plan).get("price", {"guests": [], "total": {"crashes": 0}})
+    sids = {_vmid(guest): guest["id"] for guest in site.guests}
+    stops = [event for event in night.truth if event["kind"] == "guest_process_stop" and event["vmid"] in sids]
+    crashes = Counter(sids[stop["vmid"]] for stop in stops if stop["why"] not in ("stopped", "shutdown"))
+    planned = Counter({guest["id"]: guest["crashes"] for guest in price["guests"]})
+    for sid in crashes - planned:
+        yield f"{sid} crashed {crashes[sid]} times, and the plan said at most {planned[sid]}"
+    if crashes.total() > price["total"]["crashes"]:
+        yield f"guests crashed {crashes.total()} times, and the plan said at most {price['total']['crashes']}"
+    if crashes != (reported := Counter({row["guest"]: row["crashes"] for row in night.verdict.get("stops", ())})):
+        yield f"the crashes were {dict(crashes)}, and the verdict has {dict(+reported)}"
+
+
 def ends_as_found(site: Site, plan: Plan, night: Night) -> Iterator[str]:
     """By the simulator's own record, the same guests run on the same nodes, and no fault or restored copy is left."""
     found = {(_vmid(guest), guest["node"]) for guest in site.guests if guest["state"] == "started"}
@@ -147,4 +163,12 @@ def _waited_for_backups(night: Night) -> float:
     return sum(end - begin for begin, end in gaps if any(begin <= at < end for at in begins)) / SECOND
 
 
-OF_A_NIGHT = (ends_with_0, granted_tests_run, model_agrees, only_named_guests_go_down, ends_as_found, time_is_right)
+OF_A_NIGHT = (
+    ends_with_0,
+    granted_tests_run,
+    model_agrees,
+    only_named_guests_go_down,
+    no_more_crashes_than_planned,
+    ends_as_found,
+    time_is_right,
+)

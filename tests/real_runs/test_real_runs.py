@@ -29,6 +29,8 @@ class Judged:
     tests: dict[str, dict[str, Any]]
     unhealed: list[str]
     downtime: list[dict[str, Any]]
+    stops: dict[str, tuple[Any, ...]]
+    """Guest → its crashes, restarts and migrations, and whether that is all."""
 
 
 @cache
@@ -43,6 +45,7 @@ def judged(name: str) -> Judged:
         {test["id"].rpartition("::")[2]: test for test in verdict["tests"]},
         [fault.fault for fault in gather(lines).faults if fault.before is not None and fault.healed != "yes"],
         verdict.get("downtime", []),
+        {row.pop("guest"): tuple(row.values()) for row in verdict.get("stops", [])},
     )
 
 
@@ -96,3 +99,25 @@ def test_the_verdict_lists_each_outage_that_an_independent_probe_saw() -> None:
     assert [one for one in by_healing if one[1] > 1] == [("ct:103", 16.85), ("ct:103", 25.44), ("ct:103", 82.3)]
     assert len(by_healing) == 12
     assert {row["cause"] for row in rows} == {"fault", "healing"}
+
+
+def test_the_verdict_counts_how_each_guest_stopped() -> None:
+    """These are 41 of the 43 gaps in night_truth.txt. One migration left two, and one guest only lost its network."""
+    assert judged("67db87be").stops == {
+        "ct:103": (0, 5, 0, True),
+        "ct:104": (0, 1, 0, True),
+        "vm:101": (1, 2, 7, True),
+        "vm:102": (0, 1, 0, True),
+        "vm:105": (0, 1, 0, True),
+    }
+    assert judged("6b6b3134").stops == {
+        "ct:103": (2, 1, 0, True),
+        "ct:104": (4, 0, 0, True),
+        "vm:101": (4, 0, 1, True),
+        "vm:102": (4, 0, 3, True),
+        "vm:105": (4, 0, 0, True),
+    }
+
+
+def test_a_run_that_was_killed_during_a_fault_has_no_complete_count() -> None:
+    assert {complete for *_, complete in judged("1d4363f9").stops.values()} == {False}

@@ -53,7 +53,7 @@ ALLOWED: dict[str, set[str]] = {
     "scenario": {*FIELD, "readiness", "faults", "healing", "judge"},
     "selection": {"inventory", "faults", "history", "scenario"},
     "run": {*FIELD, *RESULTS, "forecast", "readiness", "faults", "healing", "sim_client", "scenario", "__init__"},
-    "planning": {*FIELD, *RESULTS, "readiness", "faults", "healing", "scenario", "selection", "run"},
+    "planning": {*FIELD, *RESULTS, "forecast", "readiness", "faults", "healing", "scenario", "selection", "run"},
     "assess": {
         "inventory", "wire", "handles", "describe", "observe", "readiness", "forecast", "faults", "history", "report",
         "selection", "run", "__init__",

@@ -28,9 +28,35 @@ def test_the_terminal_names_the_worst_guest_first() -> None:
 
 def test_the_report_has_each_outage_with_its_bounds() -> None:
     table = downtime.table(VERDICT, {})
-    assert table["guests"][1] == {"guest": "ct:103", "times": 2, "fault": "60.0 s", "healing": "20.0 s", "other": ""}
+    uncounted = dict.fromkeys(("crashes", "restarts", "migrations"), "can't tell")
+    assert table["guests"][1] == {"guest": "ct:103", **uncounted, "downtime": "80.0 s", "healing": "20.0 s"}
     lengths = [row["lasted"] for row in table["outages"]]
     assert lengths == ["at least 5 min", "59.0 s to 61.0 s", "19.0 s to 21.0 s", "not measured"]
+
+
+def stops(guest, crashes, restarts, migrations, *, complete=True):
+    return {"guest": guest, "crashes": crashes, "restarts": restarts, "migrations": migrations, "complete": complete}
+
+
+def test_the_table_begins_with_most_crashes_and_counts_the_spared_guests() -> None:
+    counted = [stops("ct:103", 2, 1, 0), stops("vm:101", 0, 0, 1), stops("vm:102", 0, 0, 0), stops("vm:105", 1, 0, 0)]
+    table = downtime.table({**VERDICT, "stops": counted}, {})
+    assert [list(row.values()) for row in (*table["guests"], table["total"])] == [
+        ["ct:103", "2", "1", "0", "80.0 s", "20.0 s"],
+        ["vm:105", "1", "0", "0", "at least 5 min", ""],
+        ["vm:101", "0", "0", "1", "live migration only", "live migration only"],
+        ["3", "1", "1", "at least 6 min 20 s", "20.0 s"],
+    ]
+    assert table["spared"] == 1
+
+
+def test_what_was_not_watched_is_never_0() -> None:
+    verdict = {"stops": [stops("vm:101", 1, 0, 0, complete=False)]}
+    (row,) = downtime.table(verdict, {})["guests"]
+    assert (row["crashes"], row["restarts"], row["downtime"]) == ("at least 1", "can't tell", "can't tell")
+    assert downtime.lines(verdict) == [
+        "guests' crashes: at least 1; clean restarts: can't tell; live migrations: can't tell"
+    ]
 
 
 def test_a_verdict_of_an_earlier_version_shows_nothing() -> None:

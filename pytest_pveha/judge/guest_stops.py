@@ -1,0 +1,104 @@
+"""How often each guest crashed, restarted cleanly and migrated live in a run. It decides no verdict.
+
+Method: docs/explanation/method.md, "Downtime of each guest".
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from typing import Any, Final
+
+from pytest_pveha.judge import guest_history as history
+from pytest_pveha.judge import scene
+from pytest_pveha.judge.guest_outages import broken_tests, live_migrations, stays_of
+from pytest_pveha.judge.intervals import Span, Spell, touches
+from pytest_pveha.judge.records import PROCESSES, Facts, TestFacts
+from pytest_pveha.record.kinds import NEVER
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.placement import Placement
+from pytest_pveha.terms.price import STOPS
+from pytest_pveha.terms.tasks import HARD_STOPS, MIGRATIONS, POWER_OFF, What, task_type
+
+CRASH, RESTART, MIGRATION = STOPS
+UNKNOWN: Final = "unknown"
+
+_SHUTDOWNS: Final = ("clean-reboot", "clean-power-off")
+"""The kinds of fault in which a node shuts its guests down."""
+
+
+def guest_stops(facts: Facts) -> list[dict[str, Any]]:
+    """Return the rows of verdict.json: one for each guest that ran, if the run injected a fault.
+
+    A row isn't ``complete`` if the guest may have stopped more often than it says.
+    """
+    tests = [test for test in broken_tests(facts).values() if any(one.before is not None for one in test.faults)]
+    counts: dict[str, Counter[str]] = {}
+    for test in tests:
+        for sid in scene.running(test) if test.scene.nodes else _ran_first(facts):
+            counts.setdefault(sid, Counter()).update(_stops(test, sid))
+    return [
+        {"guest": sid, **{key: count[key] for key in STOPS}, "complete": not count[UNKNOWN]}
+        for sid, count in sorted(counts.items())
+    ]
+
+
+def _ran_first(facts: Facts) -> list[str]:
+    guests = (facts.found or {}).get("guests")
+    places = guests.items() if isinstance(guests, dict) else ()
+    return [sid for sid, place in places if Placement.of(str(place)).state == "running"]
+
+
+def _stops(test: TestFacts, sid: str) -> Iterator[str]:
+    """Yield how each of the guest's processes ended."""
+    stays = stays_of(test, sid)
+    if not stays or history.unseen_ends(test, sid):
+        yield UNKNOWN
+    for place, (node, stay) in enumerate(stays):
+        if stay.end[0] == NEVER:
+            yield from [] if _watched_to_the_end(test, node) else [UNKNOWN]
+        elif not any(other.begin[1] <= stay.begin[0] and stay.end[1] <= other.end[0] for _, other in stays[:place]):
+            # otherwise it ran beside an older one, as the target of a migration that failed does
+            yield _how(test, sid, node, stay, next((later.begin for _, later in stays[place + 1 :]), None))
+
+
+def _watched_to_the_end(test: TestFacts, node: str) -> bool:
+    """Return whether the node's processes were read after all faults were healed."""
+    healed = max(fault.healed_at or NEVER for fault in test.faults if fault.before is not None)
+    return any(run.answer == "good" and run.last_end >= healed for run in test.sampled(PROCESSES + node))
+
+
+def _how(test: TestFacts, sid: str, node: str, stay: Spell, following: Span | None) -> str:
+    """Return how that process ended.
+
+    A node lists only its last tasks, so HA's states and the faults tell what the tasks don't.
+
+    Args:
+        following: when the guest's next process began.
+    """
+    guest = GuestId.of(sid)
+    faults = [fault for fault in test.faults if fault.before is not None and not fault.trial]
+    hitting = [fault for fault in faults if touches(stay.end, [(fault.before or 0, fault.healed_at or NEVER)])]
+    with_node = touches(stay.end, [(seen.low, seen.high) for seen in test.told(f"boots/{node}")])
+    shut_down = any(fault.proves in _SHUTDOWNS and node in fault.of for fault in hitting)
+    tasks = [
+        task.type
+        for task in test.tasks or ()
+        if (task.id, task.node) == (guest.number, node) and touches(stay.end, [(task.begin, task.end)])
+    ]
+    if any(fault.proves == "guest-killed" and sid in fault.of for fault in hitting):
+        return CRASH
+    if any(task in HARD_STOPS for task in tasks):
+        return CRASH
+    if any(_shuts_down(task) for task in tasks):
+        return RESTART
+    migrating = [*live_migrations(test, sid), *history.live_migrations(test, sid)]
+    if following and any(touches(following, [span]) and touches(stay.end, [span]) for span in migrating):
+        return MIGRATION
+    if with_node:
+        return RESTART if shut_down else CRASH
+    return RESTART if shut_down or touches(stay.end, history.moves(test, sid, history.ASKED_FOR)) else UNKNOWN
+
+
+def _shuts_down(task: str) -> bool:
+    return task == POWER_OFF or (What.ASKED_OFF in task_type(task).does and MIGRATIONS.get(task) != "vm")

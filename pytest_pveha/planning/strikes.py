@@ -1,0 +1,135 @@
+"""Whom the faults of a run's tests can hit, whichever nodes get their roles."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, replace
+
+from pytest_pveha.faults.catalogue import by_kind
+from pytest_pveha.faults.fault import Effect
+from pytest_pveha.inventory import InventoryFile, grants
+from pytest_pveha.inventory.rooms import third_room
+from pytest_pveha.run.plan import PlanScene, Subject, candidates, permitted, rooms_of, spares_guests
+from pytest_pveha.scenario.roles import ROOM_ROLES, Fit, is_single, place_of, side_size
+from pytest_pveha.scenario.target_needs import harmless_cut, harmless_loss_of_quorum, no_ha_guests, other_nodes
+from pytest_pveha.selection.suite_test import SuiteTest
+
+_NO_RESET = (harmless_cut, harmless_loss_of_quorum, no_ha_guests)
+"""A test with one of these needs ends its cut before a watchdog expires, or cuts off nodes that have none armed."""
+
+
+@dataclass(frozen=True, slots=True)
+class Strike:
+    """Faults that hit each node and guest once at most."""
+
+    on_nodes: frozenset[Effect]
+    nodes: frozenset[str]
+    """Those that may be hit."""
+    count: int
+    """How many of them are hit at most."""
+    resets_all: bool
+    """Whether they may all be down at once."""
+    on_guests: frozenset[Effect]
+    guests: frozenset[str]
+    """Those at which a fault may be aimed."""
+    combined: bool
+    """Whether that fault hits one guest, while those of the nodes are still down."""
+    tours: bool
+    """Whether a guest that is moved may visit each other node."""
+    seconds: float
+
+
+@dataclass(frozen=True, slots=True)
+class Strikes:
+    """Tells the strikes of tests on a site in that state."""
+
+    inventory: InventoryFile
+    scene: PlanScene
+    new_consent: bool = False
+    """Whether a consent will be written that grants all but ``never_touch``."""
+
+    def of(self, tests: Iterable[tuple[SuiteTest, Subject]]) -> Iterator[Strike]:
+        """Yield the strikes of these tests, which are in the run's order and judge different events.
+
+        A test's roles ``other-2``, ``other-3``, … go to nodes that it hasn't had (``roles.cast``), so they join the
+        strike of its earlier role.
+        """
+        in_turn: dict[str, Strike] = {}
+        for test, subject in tests:
+            if not self._granted(test):
+                continue
+            strike, place = self._strike(test, subject), place_of(test.role)
+            earlier = in_turn.get(test.of_all_roles)
+            if not place or strike.count > 1 or strike.guests or (earlier and place == 1):
+                yield strike
+            elif earlier:
+                in_turn[test.of_all_roles] = replace(
+                    earlier, nodes=earlier.nodes | strike.nodes, count=earlier.count + 1
+                )
+            else:
+                in_turn[test.of_all_roles] = strike
+        yield from in_turn.values()
+
+    def _strike(self, test: SuiteTest, subject: Subject) -> Strike:
+        declared = test.declared
+        assert declared is not None
+        on_nodes, on_guests = _effects(test)
+        nodes, count = self._nodes(test, subject) if on_nodes else ([], 0)
+        resets_all = declared.site_reset and Effect.CRASH in on_nodes and "power" not in declared.families
+        if resets_all:
+            nodes, count = list(self.inventory.model.nodes), len(self.inventory.model.nodes)
+        aimed = [subject.guest] if subject.guest else [guest.id for guest in self.inventory.model.ha_guests]
+        return Strike(
+            on_nodes,
+            frozenset(filter(self._may_hit, nodes)),
+            count,
+            resets_all,
+            on_guests,
+            frozenset(filter(self._may_hit, aimed if on_guests else ())),
+            declared.combined,
+            other_nodes in test.needs,
+            declared.expected,
+        )
+
+    def _nodes(self, test: SuiteTest, subject: Subject) -> tuple[list[str], int]:
+        """Return the nodes that the test may hit, and how many of them."""
+        nodes, rooms = list(self.inventory.model.nodes), rooms_of(self.inventory)
+        if test.losses > 1:
+            return nodes, max(test.losses, side_size(test.role))
+        if is_single(test.role):
+            return [node for node in nodes if subject.fit(node) < Fit.LACKING], 1
+        if test.role in ROOM_ROLES:
+            sides = [members for room, members in rooms.items() if room != third_room(rooms)]
+            return [node for side in sides for node in side], max(map(len, sides), default=0)
+        if test.role:
+            return nodes, side_size(test.role)
+        if test.marked("tiebreaker_node"):
+            return rooms[third_room(rooms)], 1
+        named = [name for name in candidates(self.inventory, self.scene, subject) if name in nodes] or nodes
+        return named, len(named) // 2 if test.marked("even") else len(named)
+
+    def _granted(self, test: SuiteTest) -> bool:
+        declared, consent = test.declared, self.inventory.model.consent
+        if declared is None or consent is None or self.new_consent or self.inventory.simulated:
+            return declared is not None
+        flags = declared.site_reset <= consent.site_reset and declared.combined <= consent.combined
+        return flags and all(grants(self.inventory, fault=family) for family in declared.families)
+
+    def _may_hit(self, target: str) -> bool:
+        """Return whether the consent lets a fault hit that node or guest. Without one, the plan is for asking."""
+        there = [guest.id for guest in self.scene.guests if guest.node == target]
+        if self.new_consent or self.inventory.model.consent is None:
+            return self.inventory.never_touch.isdisjoint([target, *there])
+        return grants(self.inventory, target=target) and all(permitted(self.inventory, sid) for sid in there)
+
+
+def _effects(test: SuiteTest) -> tuple[frozenset[Effect], frozenset[Effect]]:
+    """Return what the test's faults do to the guests of nodes, and to single guests. Unnamed faults may crash all."""
+    if test.declared is None or not test.declared.breaks:
+        return frozenset({Effect.CRASH}), frozenset()
+    known = by_kind()
+    reset = Effect.NONE if any(need in test.needs for need in _NO_RESET) else Effect.CRASH
+    on_nodes, on_guests = set[Effect](), set[Effect]()
+    for fault in (known[kind] for kind in test.declared.breaks if not spares_guests(known[kind])):
+        (on_guests if fault.hits == "sid" else on_nodes).add(reset if fault.effect is Effect.RESET else fault.effect)
+    return frozenset(on_nodes - {Effect.NONE}), frozenset(on_guests - {Effect.NONE})

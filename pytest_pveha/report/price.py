@@ -1,0 +1,53 @@
+"""The table with which a plan begins: what the run costs each guest at most."""
+
+from __future__ import annotations
+
+import textwrap
+from collections.abc import Iterator, Mapping, Sequence
+from math import ceil
+from typing import Any, Final
+
+from pytest_pveha.terms.durations import length
+from pytest_pveha.terms.price import DAMAGE, STOPS
+
+Row = Mapping[str, Any]
+
+WIDTH: Final = 120
+_JOINED: Final = "\N{NO-BREAK SPACE}"
+"""Keeps a guest's id and name on one line."""
+
+
+def price_lines(price: Row) -> Iterator[str]:
+    """Yield the table, the worst first. Guests with the same counts share a row, which has their longest downtime."""
+    alike: dict[tuple[int, ...], list[Row]] = {}
+    for guest in price["guests"]:
+        alike.setdefault((*(guest[key] for key in STOPS), guest["ha"]), []).append(guest)
+    total = price["total"]
+    yield "what it costs each guest AT MOST, whichever nodes get the roles, if the cluster works as it should"
+    yield _cells("crashes", "clean restarts", "live migrations", "downtime") + "guests"
+    for (*counts, ha), guests in sorted(alike.items(), reverse=True):
+        cells = _cells(*counts, _minutes(max(guest["downtime"] for guest in guests)))
+        yield from _wrapped(cells, guests, "" if ha else "without HA: ")
+    cells = _cells(*(total[key] for key in STOPS), _minutes(total["downtime"]))
+    yield f"{cells}in all; not every guest can get its worst case" if _below_sum(price) else f"{cells}in all"
+    if total["crashes"]:
+        yield DAMAGE
+
+
+def _below_sum(price: Row) -> bool:
+    return any(price["total"][key] < sum(guest[key] for guest in price["guests"]) for key in STOPS)
+
+
+def _cells(*values: object) -> str:
+    return "{:>7}  {:>14}  {:>15}  {:>11}  ".format(*values)
+
+
+def _minutes(seconds: float) -> str:
+    return length(60 * ceil(seconds / 60)) if seconds else "none"
+
+
+def _wrapped(cells: str, guests: Sequence[Row], label: str) -> Iterator[str]:
+    names = ", ".join(f"{guest['id']} {guest['name']}".strip().replace(" ", _JOINED) for guest in guests)
+    lines = textwrap.wrap(label + names, WIDTH - len(cells), break_long_words=False, break_on_hyphens=False)
+    for number, line in enumerate(lines):
+        yield (" " * len(cells) if number else cells) + line.replace(_JOINED, " ")
