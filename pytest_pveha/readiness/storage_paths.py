@@ -261,7 +261,8 @@ def queueing(observer: Observer, seen: _Seen) -> Answer:
     for node, lun, of in seen.luns():
         outage = max((failovers[one.name].outage for one in of if one.name in failovers), default=OUTAGE)
         if lun.device and lun.working and lun.outlasts < outage:
-            how = f"outlasts {lun.outlasts:g} s" if lun.queues else "doesn't queue"
+            late = f", but its paths may return {lun.late:g} s late" * bool(lun.late)
+            how = f"queues for {lun.queues:g} s{late}" if lun.queues else "doesn't queue"
             short.append((node, f"{_of(lun, of)} {how} ({lun.queues_by}), and a failover may take {outage:g} s"))
     settings = sorted({lun.queues_by for _, lun, _ in seen.luns() if lun.device})
     return unless(by_subject(queueing.code, short), yes("; ".join(settings) or "no LUN has a multipath device"))
