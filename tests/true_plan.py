@@ -22,21 +22,23 @@ def recorded(journal: Sequence[Line]) -> list[Foreseen]:
 
 
 def disagreements(journal: Sequence[Line], verdict: Mapping[str, Any], plan: Sequence[Foreseen] = ()) -> list[str]:
-    """Return the tests of our suites that didn't go as planned, up to the first that brings news about the site.
+    """Return the tests of our suites that didn't go as planned.
 
-    docs/reference/plan.md lists what a plan can't know.
+    docs/reference/plan.md lists what a plan can't know. A test that fails excuses only the refusals that name it.
     """
     tests = {test["id"]: test for test in verdict["tests"]}
     events = {line.test: line.data["event"] for line in journal if line.kind == "event"}
     begun = {line.test for line in journal if line.kind in ("fault.plan", "ask")}
     postponed = {line.test for line in journal if line.kind == "note" and line.data.get("postponed")}
+    failed = {name for name, test in tests.items() if test["verdict"] not in ("accepted", "inconclusive")}
     found = []
     for row in plan or recorded(journal):
         if not row.id.startswith("suites/") or (test := tests.get(row.id)) is None:
-            break
+            continue
         began = events.get(row.id, row.id) in begun
         codes = {finding["code"] for finding in test["findings"]}
-        refusals = {finding["code"] for finding in test["findings"] if finding["level"] == "unsafe"}
+        unsafe = [finding for finding in test["findings"] if finding["level"] == "unsafe"]
+        refusals = {finding["code"] for finding in unsafe if finding["fields"].get("test") not in failed}
         if row.refused or row.skipped:
             if began or test["verdict"] == "accepted":
                 found.append(f"{row.id} ran, but the plan said {row}")
@@ -48,6 +50,4 @@ def disagreements(journal: Sequence[Line], verdict: Mapping[str, Any], plan: Seq
             found.append(f"{row.id} was granted, and skipped: {test['reason']}")
         elif row.predicted and test["verdict"] == "accepted":
             found.append(f"{row.id} was accepted, but the plan said {row}")
-        elif test["verdict"] != "accepted" and not row.predicted and not refusals & {*row.doubts}:
-            break
     return found
