@@ -118,6 +118,12 @@ class Saturation(Fault):
                     f"{peer} doesn't report the speed of its NIC with {address}, as with virtio or Open vSwitch, so "
                     f"nobody could tell when the {self.network} network is full"
                 )
+            most = STREAM * STREAMS[1] * sum((to, ports) == (peer, nics) for _, to, _, _, ports in self.streams)
+            if most < (slowest := min(speed for _, speed in nics if speed)) * FULL / 100:
+                raise RuledOut(
+                    f"{peer} has {slowest / 1000:g} Gbit/s in the {self.network} network, and we can count on SSH "
+                    f"from the other nodes for only {most / 1000:g}"
+                )
             with _refusing(self.network):
                 why = migration.refusals(observer.site.nodes[name], {peer: (address, by_file)})[peer]
             if why and self.network == STORAGE:  # Proxmox VE needs no SSH there

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from dataclasses import replace
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -11,7 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from journal_builder import TEST, Entry, accepted_run, chained
 
-from pytest_pveha.errors import Inconclusive, PreflightRefused, UsageError
+from pytest_pveha.errors import Inconclusive, PreflightRefused, RuledOut, UsageError
 from pytest_pveha.faults import saturation
 from pytest_pveha.faults.saturation import Saturation, streams_in
 from pytest_pveha.faults.slow_network import SlowNetwork, excess, impairment
@@ -116,6 +118,18 @@ def test_no_margin_without_a_round_trip_of_each_node(other: tuple[RingLine, ...]
 def test_a_full_network_would_reach_every_guest(spared: tuple[str, ...]) -> None:
     fault = Saturation("tag", ("n1",), "storage", (), (), (3125, 781, 1562), 40.0)
     assert bool(fault.beyond(Consent.model_construct(never_touch=NeverTouch(guests=spared)))) is bool(spared)
+
+
+@pytest.mark.parametrize(("senders", "gbits", "fills"), [(1, 25, True), (1, 40, False), (2, 40, True), (3, 100, False)])
+def test_a_link_that_ssh_cannot_fill_is_not_tried(
+    senders: int, gbits: int, fills: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The test would end as not proven, night after night."""
+    monkeypatch.setattr(saturation.migration, "refusals", lambda node, peers: dict.fromkeys(peers, ""))
+    streams = tuple((f"n{number}", "n9", "10.0.0.9", True, (("eno1", 1000.0 * gbits),)) for number in range(senders))
+    observer = SimpleNamespace(site=SimpleNamespace(nodes={name: None for name, *_ in streams}))
+    with nullcontext() if fills else pytest.raises(RuledOut, match=f"n9 has {gbits} Gbit/s"):
+        Saturation("tag", ("n1",), "storage", streams, (), (3125, 781, 1562), 40.0).preflight(observer)
 
 
 @pytest.mark.parametrize(
