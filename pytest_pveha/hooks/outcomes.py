@@ -119,7 +119,7 @@ class Outcomes:
         takes = 0.0 if happened else seconds_of(test, run.asked.history.seconds, self.pace)
         self._progress.begin(
             run.clock.now().mono / 1e9,
-            takes if self._runs(test) else 0.0,
+            0.0 if happened else self._planned(test),
             f"{test.title}{f' [{part}]' if part else ''}",
         )
         try:
@@ -135,6 +135,9 @@ class Outcomes:
             if error is caught:
                 raise
             raise error from None
+
+    def _planned(self, test: SuiteTest) -> float:
+        return self.estimate.each.get(test.event or test.id, 0.0)
 
     def _runs(self, test: SuiteTest) -> bool:
         return (self._decisions or {}).get(test.id, Decision()).runs
@@ -154,9 +157,9 @@ class Outcomes:
             return
         line = PlanLine([decision.row(test) for test, decision in self._decisions.items()])
         run.journal.write_for(None, line.KIND, line.to_json())
+        self.estimate = estimate
+        self._progress.correct(estimate.seconds, self._planned(first))
         if left := sum(not decision.runs for decision in self._decisions.values()):
-            self.estimate = estimate
-            self._progress.correct(estimate.seconds, runs=self._runs(first))
             rest = f"; new estimate: {estimate}" if estimate.tests else ""
             self._progress.line(f"{left} test{'s' * (left > 1)} will be refused or skipped{rest}")
 

@@ -58,10 +58,9 @@ class Progress:
         """Note the ids of the tests that will run, and how long all of them will take."""
         self._tests, self._ahead = frozenset(tests), seconds
 
-    def correct(self, seconds: float, *, runs: bool) -> None:
-        """Note how long all tests will take after all, and whether the present one, the first that takes time, runs."""
-        self._expected = self._expected if runs else 0.0
-        self._ahead = max(0.0, seconds - self._expected)
+    def correct(self, seconds: float, present: float) -> None:
+        """Note how long all tests will take after all, and the present one, which is the first that takes time."""
+        self._expected, self._ahead = present, max(0.0, seconds - present)
 
     def begin(self, now: float, expected: float, title: str) -> None:
         """Show the title of a test that is expected to take so many seconds; 0: not known."""

@@ -143,7 +143,8 @@ class RunSession:
             self._outcomes.pace = read_pace(run.site)
             known = Knowledge(inventory, asked.history, scene)
             run_folder.plan = preview.priced(run_folder.plan, tests, known, self._outcomes.pace, {})
-        expected = estimate(tests, asked.history.seconds, self._outcomes.pace, with_ceph(scene, run.observer, tests))
+        scene = with_ceph(scene, run.observer, tests)
+        expected = estimate(tests, asked.history.seconds, self._outcomes.pace, scene, run_folder.plan)
         self._outcomes.estimate = expected
         if run_folder.approved is not None:
             try:

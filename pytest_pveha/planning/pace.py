@@ -1,4 +1,4 @@
-"""How much longer than its mark says a test takes on a site with slow boots or large guests.
+"""How a site's boots, migrations and replication change the time that a test's mark names.
 
 Method: docs/reference/plan.md, "How long it takes".
 """
@@ -9,11 +9,13 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from math import inf
+from statistics import fmean
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.faults.guest import GuestMoved
 from pytest_pveha.faults.maintenance import Maintenance
+from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.faults.shutdown import CleanPowerOff, CleanReboot
 from pytest_pveha.handles import migration
 from pytest_pveha.handles.site import Site
@@ -31,6 +33,12 @@ PAYLOAD = 0.94 * 1e6 / 8
 IN_MARKS = 30.0
 """Seconds for the migration of small guests, which the marks include."""
 
+MARKED_BOOT = 130.0
+"""Seconds for a node's boot, which the marks include."""
+
+REPLICATIONS = 180.0
+"""Seconds in which replication jobs run before a power loss, and turn round twice after it: each waits for a minute."""
+
 _CLEAN = frozenset({CleanReboot.kind, CleanPowerOff.kind})
 
 
@@ -44,22 +52,33 @@ class Pace:
     """Node → the migration of all its HA guests; guest → its own. Only those that take long."""
     policy: str = "conditional"
     """HA's shutdown policy."""
+    replicating: frozenset[str] = frozenset()
+    """The nodes whose HA guests are replicated."""
 
-    def added(self, test: Breaks, marked: float) -> float:
-        """Return the seconds to add to those of the test's mark."""
+    def added(self, test: Breaks, marked: float, among: Sequence[str] = ()) -> float:
+        """Return the seconds to add to those of the test's mark. They are negative where nodes boot faster.
+
+        Args:
+            among: the nodes that the test may hit; their average counts. If none is known, the slowest node does.
+        """
         kinds = {*test.declared.breaks} if test.declared else set[str]()
         if GuestMoved.kind in kinds:
             return 2 * self.migrations.get(str(test.params.get("guest")), 0.0)
         boots = sum(_boots(kind, marked) for kind in kinds)
         trips = self._trips(kinds) if boots or Maintenance.kind in kinds else 0
+        waits = REPLICATIONS * (kinds == {PowerCut.kind})
         each = {
-            node: boots * max(0.0, boot - USUAL) + trips * self.migrations.get(node, 0.0)
+            node: max(boots * (boot - MARKED_BOOT), -marked / 2)
+            + trips * self.migrations.get(node, 0.0)
+            + waits * (node in self.replicating)
             for node, boot in self.boots.items()
         }
         if "node" in test.params:
             return each.get(str(test.params["node"]), 0.0)
         if Maintenance.kind in kinds and not test.params:  # it has no victim, and takes all nodes in turn
             return sum(each.values())
+        if possible := [each[node] for node in among if node in each]:
+            return fmean(possible)
         return max(each.values(), default=0.0)
 
     def _trips(self, kinds: set[str]) -> int:
@@ -95,8 +114,15 @@ def read_pace(site: Site) -> Pace:
         pace = Pace(site.nodes.each(lambda node: read_boot_time(node, site.clock).estimate))
         with suppress(SiteError):
             if site.cluster.proxmox:
-                return replace(pace, migrations=_migrations(site), policy=site.cluster.ha_options()["shutdown_policy"])
+                pace = replace(pace, migrations=_migrations(site), policy=site.cluster.ha_options()["shutdown_policy"])
+                return replace(pace, replicating=_replicating(site))
         return pace
+
+
+def _replicating(site: Site) -> frozenset[str]:
+    vmids = {str(job.vmid) for job in site.replication.jobs().values() if not job.disabled}
+    rows = site.cluster.guests().values()
+    return frozenset(row.node for row in rows if row.ha_state and GuestId.of(row.sid).number in vmids)
 
 
 def _migrations(site: Site) -> dict[str, float]:

@@ -121,6 +121,8 @@ class Estimate:
     """The number of tests whose marks name only faults: the time that such faults usually take counts."""
     added: float = 0.0
     """How many of the seconds are for this site's boots and migrations."""
+    each: Mapping[str, float] = field(default_factory=dict)
+    """Test, or the event that several tests judge → its seconds."""
 
     def __str__(self) -> str:
         if not self.tests:
@@ -135,29 +137,40 @@ class Estimate:
         return f"about {length(self.seconds)} for {tests} ({', '.join(sources)}){slow}"
 
 
-def seconds_of(test: SuiteTest, known: Mapping[str, float], pace: Pace) -> float:
+def seconds_of(test: SuiteTest, known: Mapping[str, float], pace: Pace, among: Sequence[str] = ()) -> float:
     """Return how long the test takes, or the event that it judges; 0 if that is unknown.
 
     Args:
         known: test or event → seconds, from earlier runs.
+        among: the nodes that it may hit; by default the slowest.
     """
     if test.declared is None:
         return 0.0
     marked = test.declared.expected or usual_time(test.declared)
-    return known.get(plain(test.event or test.id), marked + pace.added(test, marked))
+    return known.get(plain(test.event or test.id), marked + pace.added(test, marked, among))
 
 
-def estimate(tests: Iterable[SuiteTest], known: Mapping[str, float], pace: Pace, scene: PlanScene) -> Estimate:
+def estimate(
+    tests: Iterable[SuiteTest],
+    known: Mapping[str, float],
+    pace: Pace,
+    scene: PlanScene,
+    document: Document | None = None,
+) -> Estimate:
     """Estimate the time of these tests: from earlier runs on this site, otherwise from their marks and its pace.
 
     Args:
         known: test → seconds, from earlier runs.
         scene: where the guests are now. Tests that will find nothing to do there take no time.
+        document: their plan, which names their nodes. Without it, each test hits the slowest node.
     """
     breaking = [test for test in tests if _applies(test, scene)]
-    seconds, marked = (
-        sum(seconds_of(test, known, at) for test in _taking_time(breaking, scene)) for at in (pace, Pace())
-    )
+    played, targets = list(_taking_time(breaking, scene)), _targets(document) if document else {}
+    each = {
+        test.event or test.id: seconds_of(test, known, pace, targets.get(test.id, ()) if test.role else ())
+        for test in played
+    }
+    seconds, marked = sum(each.values()), sum(seconds_of(test, known, Pace()) for test in played)
     total = Estimate(seconds)
     for test in breaking:
         declared = test.declared
@@ -170,7 +183,7 @@ def estimate(tests: Iterable[SuiteTest], known: Mapping[str, float], pace: Pace,
             total.silent + (before is None and not declared.expected and not usual),
             total.usual + (before is None and not declared.expected and bool(usual)),
         )
-    return replace(total, added=seconds - marked)
+    return replace(total, added=seconds - marked, each=each)
 
 
 def _applies(test: SuiteTest, scene: PlanScene) -> bool:
@@ -394,7 +407,7 @@ class Preview:
         missing = self._missing_approval(document)
         running = _running(tests, decisions)
         known, played = asked.history.seconds, list(_taking_time(running, scene))
-        expected = estimate(running, known, seen.pace, scene)
+        expected = estimate(running, known, seen.pace, scene, document)
         asks = first_loss_notice(
             self._inventory, asked.history, [one for one in running if _finds_its_scene(one, scene)]
         )
@@ -404,7 +417,7 @@ class Preview:
             digest(raw),
             approval=missing,
             expected=str(expected),
-            seconds={test.event or test.id: seconds_of(test, known, seen.pace) for test in played},
+            seconds=expected.each,
             outages=outages(self._inventory),
             trouble=seen.troubles,
             decisions=decisions,
@@ -517,7 +530,7 @@ class Preview:
 
 def _avoided(known: Knowledge, document: Document, tests: Sequence[SuiteTest]) -> Iterator[str]:
     """Yield why tests take other nodes instead of one, with what to do about it."""
-    targets = {row["id"]: {target["name"] for target in row["targets"]} for row in document["tests"]}
+    targets = _targets(document)
     choosing = [test for test in tests if is_single(test.role) and _applies(test, known.scene)]
     for node in known.inventory.model.nodes:
         avoiding = [test for test in choosing if node not in targets[test.id]]
@@ -575,17 +588,22 @@ def foresee(
     inventory, history, observer = run.declared, run.asked.history, Observer(run.site, lambda kind, data: None)
     scene = with_ceph(live_scene(run.site), observer, tests)
     known = replace(_learn(inventory, history, observer, scene, run.guard.gate), keep_going=keep_going)
-    decisions = _decide(known, plan(inventory, scene, run.asked.scope, _subjects(tests, known)), tests)
-    return decisions, estimate(_running(tests, decisions), history.seconds, pace, scene)
+    document = plan(inventory, scene, run.asked.scope, _subjects(tests, known))
+    decisions = _decide(known, document, tests)
+    return decisions, estimate(_running(tests, decisions), history.seconds, pace, scene, document)
 
 
 def _running(tests: Iterable[SuiteTest], decisions: Mapping[str, Decision]) -> list[SuiteTest]:
     return [test for test in tests if decisions.get(test.id, Decision()).runs]
 
 
+def _targets(document: Document) -> dict[str, tuple[str, ...]]:
+    return {row["id"]: tuple(target["name"] for target in row["targets"]) for row in document["tests"]}
+
+
 def _decide(known: Knowledge, document: Document, tests: Sequence[SuiteTest]) -> dict[str, Decision]:
     """Decide about each destructive test that has something to do on the site as it is now."""
-    targets = {row["id"]: [target["name"] for target in row["targets"]] for row in document["tests"]}
+    targets = _targets(document)
     breaking = (test for test in tests if _applies(test, known.scene))
     return known.foresee((test, targets[test.id]) for test in breaking)
 

@@ -13,6 +13,7 @@ from fake_site import fake_node, fake_site
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles import migration, nic_load
 from pytest_pveha.handles.cluster import GuestRow
+from pytest_pveha.handles.replication import Job
 from pytest_pveha.handles.ring_cards import Wiring
 from pytest_pveha.observe import boots
 from pytest_pveha.planning.pace import Pace, migration_time, read_pace
@@ -20,7 +21,7 @@ from pytest_pveha.planning.preview import seconds_of
 from pytest_pveha.scenario.destructive_marker import Declared
 
 GIB = 2**30
-SLOW = Pace({"n1": 420, "n2": 100}, {"n1": 1000, "n2": 10, "vm:1": 900})
+SLOW = Pace({"n1": 340, "n2": 130}, {"n1": 1000, "n2": 10, "vm:1": 900})
 ROLE = {"victim": "other-1"}
 
 
@@ -46,6 +47,17 @@ def marked(breaks: str, params: dict[str, str], seconds: float = 600) -> Any:
 )
 def test_boots_and_migrations_are_added_to_the_mark(breaks: str, params: Any, policy: str, added: float) -> None:
     assert seconds_of(marked(breaks, params), {}, replace(SLOW, policy=policy)) == 600 + added
+
+
+def test_the_nodes_that_a_test_may_hit_count_on_average() -> None:
+    test = marked("power-cut", ROLE)
+    assert [seconds_of(test, {}, SLOW, among) for among in (["n2"], ["n1", "n2"], [])] == [610, 1210, 1810]
+
+
+def test_fast_boots_shorten_a_test_and_replication_lengthens_a_power_loss() -> None:
+    pace = Pace({"n1": 30, "n2": 30}, replicating=frozenset({"n2"}))
+    assert [seconds_of(marked("power-cut", {"node": node}), {}, pace) for node in pace.boots] == [500, 680]
+    assert seconds_of(marked("clean-reboot", {"node": "n2"}), {}, pace) == 500
 
 
 def test_a_short_cut_boots_no_node() -> None:
@@ -80,5 +92,7 @@ def test_the_pace_is_read_from_the_site(monkeypatch: pytest.MonkeyPatch, options
     states = {"vm:1": "started", "vm:2": None, "ct:3": "started"}
     guests = {sid: GuestRow(sid, "", "n1", "running", ha, 8 * GIB) for sid, ha in states.items()}
     cluster = {"guests": guests, "options": options, "addresses": {"n1": "10.0.0.1"}}
-    pace = read_pace(fake_site(nodes=[fake_node("n1")], cluster=cluster))
+    jobs = {"3-0": Job("3-0", 3, "n1", "n2", "*/15", disabled=False, removing=False)}
+    pace = read_pace(fake_site(nodes=[fake_node("n1")], cluster=cluster, replication={"jobs": jobs}))
+    assert pace.replicating == (set() if isinstance(options, SiteError) else {"n1"})
     assert (pace.boots, pace.migrations.get("n1", 0)) == ({"n1": 420}, pytest.approx(seconds, abs=0.1))
