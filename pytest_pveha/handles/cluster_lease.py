@@ -119,8 +119,11 @@ class ClusterLease:
         left = holder.until - _now(node, self._clock)
         return f", for {left} s more" if left > 0 else f", and ran out {-left} s ago" if holder.until else ""
 
-    def renew(self, without: frozenset[str] = frozenset()) -> None:
+    def renew(self, without: frozenset[str] = frozenset(), *, only_look: bool = False) -> None:
         """Renew the lease for its full length, without asking nodes that may be down or without quorum.
+
+        Args:
+            only_look: just make sure that it is still ours.
 
         Raises:
             SiteBusy: another run has the lease now, or none has.
@@ -133,7 +136,8 @@ class ClusterLease:
             try:
                 holder = _read(node, self._clock, self._folder)
                 if holder is not None and holder.run == self._run:
-                    self._write(node)
+                    if not only_look:
+                        self._write(node)
                     return
             except SiteError as error:
                 trouble = error

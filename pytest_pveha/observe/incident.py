@@ -17,6 +17,8 @@ class Incident:
         """When it began (epoch seconds): conditions read journals from here on."""
         self.broken_at = 0
         """When the fault was injected (mono ns)."""
+        self.in_force = False
+        """Whether anything is broken now."""
         self.settles = 0.0
         """Seconds in which the site's corosync notices a lost node; read before each fault."""
 

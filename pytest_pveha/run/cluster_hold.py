@@ -5,8 +5,9 @@ from __future__ import annotations
 import contextlib
 import os
 import socket
+from collections.abc import Callable
 
-from pytest_pveha.clock import Deadline
+from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import PvehaError, SiteBusy, SiteDirty, SiteError
 from pytest_pveha.faults.safety.dead_man import remembered
 from pytest_pveha.handles.cluster_lease import RUNS_FOR, ClusterLease
@@ -21,16 +22,22 @@ AGAIN = 5.0
 
 
 class ClusterHold:
-    """A lease on the cluster's nodes, which is taken before the first destructive test, or before an update."""
+    """A lease on the cluster's nodes, which is taken before the first destructive test, or before an update.
 
-    def __init__(self, inventory: InventoryFile, site: Site, run: str) -> None:
+    Args:
+        in_force: says whether a fault is in force.
+    """
+
+    def __init__(self, inventory: InventoryFile, site: Site, run: str, in_force: Callable[[], bool]) -> None:
+        self._in_force = in_force
         self._inventory = inventory
         self._site = site
         self._run = run
         self._lease: ClusterLease | None = None
         self._clear = False
-        self._renew_at: Deadline | None = None
-        self._ends_at: Deadline | None = None
+        self._lost: str | None = None
+        self._written = self._asked = 0
+        """When the lease was last written, and when a node was last asked about it (mono ns)."""
 
     def take(self) -> None:
         """Take the lease, and make sure that no earlier run has left anything on the nodes. Idempotent.
@@ -46,7 +53,7 @@ class ClusterHold:
             )
             lease.take()
             self._lease = lease
-            self._renewed()
+            self._written = self._asked = site.clock.now().mono
         if self._clear:
             return
         left = sorted(set(remembered(site)) - {self._run})
@@ -58,18 +65,28 @@ class ClusterHold:
             )
 
     def lost(self) -> str | None:
-        """Renew the lease when it is time to. Return why the cluster is no longer ours; None while it is."""
-        if self._lease is None or self._renew_at is None or not self._renew_at.expired():
+        """Renew the lease when it is time to. Return why the cluster is no longer ours; None while it is.
+
+        While corosync forms a ring, a write hangs on each node in turn, and the run would neither watch nor heal. So
+        during a fault the lease is only read, until half of it has run out.
+        """
+        if self._lease is None or self._lost is not None:
+            return self._lost
+        clock = self._site.clock
+        age = (clock.now().mono - self._written) / SECOND
+        only_look = self._in_force() and age < RUNS_FOR / 2
+        if age < RENEW or clock.now().mono - self._asked < (RENEW if only_look else AGAIN) * SECOND:
             return None
-        self._renew_at = self._site.clock.deadline(AGAIN)
+        self._asked = clock.now().mono
         try:
-            self._lease.renew(self._site.cluster.shunned)
+            self._lease.renew(self._site.cluster.shunned, only_look=only_look)
         except SiteBusy as busy:
-            return str(busy)
+            self._lost = str(busy)
+            return self._lost
         except SiteError as error:  # without quorum no lease can be written, and ours is still valid
-            ended = self._ends_at is not None and self._ends_at.expired()
-            return f"the cluster's lease ran out and could not be renewed: {error}" if ended else None
-        self._renewed()
+            return f"the cluster's lease ran out and could not be renewed: {error}" if age >= RUNS_FOR else None
+        if not only_look:
+            self._written = self._asked
         return None
 
     def give_back(self) -> None:
@@ -77,7 +94,3 @@ class ClusterHold:
         if self._lease is not None:
             with contextlib.suppress(PvehaError), self._site.clock.shielded():
                 self._lease.give_back()
-
-    def _renewed(self) -> None:
-        clock = self._site.clock
-        self._renew_at, self._ends_at = clock.deadline(RENEW), clock.deadline(RUNS_FOR)

@@ -194,7 +194,7 @@ class Run:
         self.began = self.clock.now()
         self._dead_men = DeadMen(self.site, self.id)
         self._stop_requests = StopRequests(self.declared, self._lease, self.site, self.id)
-        self._hold = ClusterHold(self.declared, self.site, self.id)
+        self._hold = ClusterHold(self.declared, self.site, self.id, lambda: self.observer.incident.in_force)
         self._register = HealRegister(self.declared, self._runs, journal, self._dead_men, self.stop_asked)
         contact = Contact(Desk(self.id), self._terminal, self.stop_asked, self._register.keep_question)
         self.observer = Observer(self.site, journal.write, self.tell, contact=contact, tested=plan.history.ended)

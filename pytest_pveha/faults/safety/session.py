@@ -205,6 +205,7 @@ class Session:
         else:
             self._observer.remove_listener(self._look)
         self._observer.site.cluster.shun("broken", self._sentinel.lost)
+        self._observer.incident.in_force = bool(self._sentinel.standing)
 
     def _look(self, view: View) -> None:
         if self._sentinel.standing:
