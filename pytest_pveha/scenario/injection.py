@@ -237,6 +237,7 @@ class Injection:
                 wait_until(ceph.clean(), STALLED, observer)
         except (NotMet, CantTell) as error:
             raise harm_seen(NOT_WHOLE_AFTER_TRIAL("", error.last_seen, seconds=TRIAL)) from error
+        self._watch.ask_witnesses()
 
     def hand_over(self, to: Nodes) -> None:
         """Stop each CRM that leads until one of these nodes is master; then start them again.

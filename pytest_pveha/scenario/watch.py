@@ -169,6 +169,12 @@ class Watch:
         self._observer.add_listener(witness)
         self._observer.look()
 
+    def ask_witnesses(self) -> None:
+        """Let the witnesses ask all nodes now, or they might take two faults in quick succession for one."""
+        for witness in self._witnesses:
+            if isinstance(witness, Witness):
+                witness.ask_now()
+
     def for_every_rule(self) -> None:
         """Watch what the rules for every test need (``judge.rules``), and write how the site was. Idempotent."""
         if self._for_rules:

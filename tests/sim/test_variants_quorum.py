@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -51,3 +52,26 @@ def test_no_quorum_suite_is_red_on_a_healthy_site(name: str) -> None:
     counted = {name: each for name, each in verdicts.items() if each[0] != "not applicable"}
     assert [each for each in counted.items() if each[1][0] != "accepted"] == []
     assert len(counted) > 1, verdicts
+
+
+SELDOM = """
+from pytest_pveha.observe.watchers import polling, witness
+note = witness.Witness._note_votes
+def noting(self, node, quorum, processes):
+    note(self, node, quorum, processes)
+    polling.EVERY = (2 if quorum.quorate else 60) * 10**9
+witness.Witness._note_votes = noting
+"""
+"""A plugin by which the turn of a node without quorum comes too late, as it does now and then by chance."""
+
+
+@pytest.mark.slow
+def test_each_node_is_seen_quorate_between_a_trial_and_its_cut(tmp_path: Path) -> None:
+    """Otherwise the two losses of quorum are one, which began before the fault, and a healthy site is rejected."""
+    (tmp_path / "seldom.py").write_text(SELDOM)
+    with whole_run.place() as here:
+        words = "-o", f"pythonpath={tmp_path}", "-p", "seldom", "-k", "short_loss_of_quorum"
+        outcome = whole_run.run(here.inventory(site(3)), here, *words, suites=whole_run.ROOT / "suites" / "quorum")
+    *_, cut = (number for number, line in enumerate(outcome.journal) if line.kind == "fault.plan")
+    said = {line.data["what"]: line.data["new"] for line in outcome.journal[:cut] if line.kind == "seen"}
+    assert [said[f"quorate@pve{number}"] for number in (1, 2, 3)] == ["yes"] * 3

@@ -55,6 +55,11 @@ class Turns:
             finally:
                 self._asking.release()
 
+    def take_all(self) -> None:
+        """Ask each node now, even out of turn."""
+        self._due = dict.fromkeys(self._due, 0)
+        self.take()
+
     def stop(self) -> None:
         """Ask no more."""
         self._over = True

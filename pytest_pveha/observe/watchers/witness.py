@@ -51,6 +51,10 @@ class Witness:
             self._streaks.add("api", "bad", now, now)
         self._turns.take()
 
+    def ask_now(self) -> None:
+        """Ask each node now."""
+        self._turns.take_all()
+
     def stop(self) -> None:
         """Write when each node was seen."""
         self._turns.stop()
