@@ -19,14 +19,14 @@ from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.unsafe_plugins import ONE_BY_ONE
 from pytest_pveha.inventory import InventoryFile, grants, parse_duration
 from pytest_pveha.inventory.people import OPTIONAL_KINDS
-from pytest_pveha.planning.guests import guests_asked
 from pytest_pveha.planning.pace import Pace, read_pace
 from pytest_pveha.planning.preview import only_plans, seconds_of, to_prove, unconsented
+from pytest_pveha.planning.targets import targets_asked
 from pytest_pveha.run.folder import reports
 from pytest_pveha.run.read_only import visited
 from pytest_pveha.run.run_plan import Plan
 from pytest_pveha.scenario.roles import place_of
-from pytest_pveha.scenario.target_needs import backup
+from pytest_pveha.scenario.target_needs import backup, ha_guests
 from pytest_pveha.selection import covering, one_node, preset, rest
 from pytest_pveha.selection.order import in_order, nights
 from pytest_pveha.selection.random_tests import Draw, step_of
@@ -56,7 +56,7 @@ def suite_tests(items: list[pytest.Item]) -> list[SuiteTest]:
 
 
 class SelectedTests:
-    """Parametrises and selects the suite tests. It reads the site only to choose guests and for ``--pveha-within``."""
+    """Parametrises and selects the suite tests. It reads the site only to choose targets and for ``--pveha-within``."""
 
     def __init__(self, config: pytest.Config, inventory: InventoryFile | None, progress: Progress) -> None:
         self._config = config
@@ -226,7 +226,7 @@ class SelectedTests:
         inventory = self._inventory
         if inventory is None or self.scope == "all" or not self._may_ask:
             return
-        with suppress(PvehaError), guests_asked(inventory) as has:  # the plan or the run says what is wrong
+        with suppress(PvehaError), targets_asked(inventory, "guest") as has:  # the plan or the run says what is wrong
             for name, tests in functions.items():
                 function, unsuited = cast("pytest.Function", tests[0].item), set[str]()
 
@@ -301,10 +301,19 @@ class SelectedTests:
             return
         tests = covering.repeated(suite_tests(items))
         if self.scope == "covering":
-            tests += covering.surplus(suite_tests(items), len(self._inventory.model.nodes))
+            tests += covering.surplus(suite_tests(items), len(self._inventory.model.nodes), self._busy_nodes)
         self._covered = [test.row(why.COVERED()) for test in tests]
         removed = {test.item for test in tests}
         items[:] = [item for item in items if item not in removed]
+
+    def _busy_nodes(self) -> int:
+        """Return how many nodes run HA guests; all, if the site can't be asked."""
+        assert self._inventory is not None
+        nodes = self._inventory.model.nodes
+        if self._may_ask:
+            with suppress(PvehaError), targets_asked(self._inventory, "node") as has:
+                return sum(has([ha_guests], node) for node in nodes)
+        return len(nodes)
 
     @cached_property
     def _rest(self) -> set[str] | None:

@@ -6,7 +6,7 @@ repeat the faults of other selected tests are left out.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from pytest_pveha.selection.order import Risk, risk
 from pytest_pveha.selection.suite_test import SuiteTest
@@ -34,21 +34,23 @@ def repeated(tests: Sequence[SuiteTest]) -> list[SuiteTest]:
     return list(filter(is_covered, tests))
 
 
-def surplus(tests: Sequence[SuiteTest], nodes: int) -> list[SuiteTest]:
+def surplus(tests: Sequence[SuiteTest], nodes: int, busy: Callable[[], int]) -> list[SuiteTest]:
     """Return the power losses that aren't needed, because other tests cut the power of those nodes.
 
     Args:
         tests: the selected ones.
         nodes: how many the site has. One of them is CRM master, and has a power loss of its own.
+        busy: returns how many of them run HA guests; it may ask the site. The others have a test of their own.
     """
     others = [test for test in tests if str(test.params.get("victim", "")).startswith("other-")]
     # riskier tests follow the master's loss, when the node that is left may have become master
     sure = [test for test in others if not _judges_event(test) and risk(test) is Risk.NODE]
     elsewhere = {test.id for test in sure if _cuts_power(test)}
+    places = [(test, int(test.params["victim"].removeprefix("other-"))) for test in others if _judges_event(test)]
     needed = max(1, nodes - 1 - len(elsewhere))
-    return [
-        test for test in others if _judges_event(test) and int(test.params["victim"].removeprefix("other-")) > needed
-    ]
+    if any(1 < place <= needed for _, place in places):  # the master may be one of the busy nodes
+        needed = max(1, min(needed, busy() - 1))
+    return [test for test, place in places if place > needed]
 
 
 def _is_ours(test: SuiteTest) -> bool:

@@ -106,10 +106,18 @@ def test_each_node_loses_power_once() -> None:
         for number in range(1, 8)
     ]
     others = [breaking("peer", "power-cut-by-peer", victim="other-1"), breaking("two", "power-cut", victim="other-1")]
-    assert [one.id for one in surplus([*losses, *others], 8)] == ["loss-6", "loss-7"]
-    assert [one.id for one in surplus([*losses[:2], *others], 3)] == ["loss-2"]
+    assert [one.id for one in surplus([*losses, *others], 8, lambda: 8)] == ["loss-6", "loss-7"]
+    assert [one.id for one in surplus([*losses[:2], *others], 3, pytest.fail)] == ["loss-2"]
     after_the_master = breaking("later", "power-cut", victim="other-1", combined=True)
-    assert surplus([*losses[:4], after_the_master], 5) == []
+    assert surplus([*losses[:4], after_the_master], 5, lambda: 5) == []
+
+
+@pytest.mark.parametrize(("busy", "kept"), [(1, 1), (2, 1), (3, 2), (5, 4)])
+def test_no_power_loss_depends_on_who_is_master(busy: int, kept: int) -> None:
+    """The master may be one of the nodes with HA guests, and then none would be left for the last role."""
+    roles = [f"other-{number}" for number in range(1, 5)]
+    losses = [breaking(role, "power-cut", event="power_loss[x]", victim=role) for role in roles]
+    assert [one.id for one in surplus(losses, 5, lambda: busy)] == roles[kept:]
 
 
 def test_a_repetition_is_left_out_only_if_all_that_it_repeats_is_selected() -> None:

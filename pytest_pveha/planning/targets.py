@@ -1,4 +1,4 @@
-"""Ask the site, before a run has its tests, which guests have what these tests need."""
+"""Ask the site, before a run has its tests, which guests and nodes have what these tests need."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from pytest_pveha.scenario.target_needs import Asked, Need
 
 
 @contextmanager
-def guests_asked(inventory: InventoryFile) -> Iterator[Callable[[Iterable[Need], str], bool]]:
-    """Yield a function that says whether a guest has all that is needed of it. Its first call reaches the site.
+def targets_asked(inventory: InventoryFile, of: str) -> Iterator[Callable[[Iterable[Need], str], bool]]:
+    """Yield a function that says whether a ``guest`` or ``node`` has all it needs. Its first call reaches the site.
 
     That call raises a PvehaError if the site doesn't respond.
     """
@@ -28,4 +28,4 @@ def guests_asked(inventory: InventoryFile) -> Iterator[Callable[[Iterable[Need],
             site.cluster.membership()
             return Asked(inventory.model, Observer(site, lambda kind, data: None))
 
-        yield lambda needs, sid: not any(need.lacked_by(asked(), sid) for need in needs if need.of == "guest")
+        yield lambda needs, name: not any(need.lacked_by(asked(), name) for need in needs if need.of == of)
