@@ -638,5 +638,6 @@ def subject_of(test: SuiteTest, fit: Fits = any_node) -> Subject:
         of_all_roles=test.of_all_roles,
         risk=str(risk(test)),
         fit=fit,
+        second_node=test.losses > 1,
         **named,
     )

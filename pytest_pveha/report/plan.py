@@ -196,7 +196,8 @@ def _harm(document: Row, tests: Sequence[Row]) -> str:
         there = f"up to {max(map(len, guests.values()))} per node"
     else:
         there = ", ".join(names) if 0 < len(names) <= NAMED else f"{len(names) or 'no'} guests"
-    return f"{blast or 'guests'} (at risk: {there})"
+    second = ", and the guests of any second node" * any(test.get("second_node") for test in tests)
+    return f"{blast or 'guests'} (at risk: {there}{second})"
 
 
 def _down(document: Row, test: Row, name: str) -> Sequence[Row]:

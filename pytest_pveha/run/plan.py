@@ -67,6 +67,8 @@ class Subject:
     """What the test takes away, in words; see ``order.Risk``."""
     fit: Fits = any_node
     """How well each node suits its role."""
+    second_node: bool = False
+    """Whether it also takes down a node of its own choice."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -231,6 +233,7 @@ def _tests(inventory: InventoryFile, scene: PlanScene, subjects: Sequence[Subjec
             "site_reset": said.site_reset,
             "combined": said.combined,
             "targets": [{"name": name} for name in targets],
+            "second_node": subject.second_node,
             "event": subject.event,
             "risk": subject.risk,
         }
