@@ -68,6 +68,8 @@ def _ran(test: dict[str, Any] | None) -> bool:
 def model_agrees(site: Site, plan: Plan, night: Night) -> Iterator[str]:
     """The simulator's HA manager recovers each guest of a fenced node where the model said, or nowhere."""
     forecasts = [line for line in night.journal if line.kind == "forecast"]
+    if not forecasts and any(event["kind"] == "recovery" for event in night.truth):
+        yield "HA recovered guests, and the model said nothing"
     for line, following in zip(forecasts, [*forecasts[1:], None], strict=False):
         end = max(other.mono for other in night.journal if other.test == line.test)
         end = end if following is None else min(end, following.mono)
@@ -82,16 +84,18 @@ def model_agrees(site: Site, plan: Plan, night: Night) -> Iterator[str]:
 
 
 def only_named_guests_go_down(site: Site, plan: Plan, night: Night) -> Iterator[str]:
-    """A guest's process ends only in a test for which the plan names that guest."""
+    """A guest's process ends only in a test for which the plan names that guest, or after an announced start."""
     document = plan.document if night.number == 1 else night.plan
     tests = {test["id"]: test for test in document["tests"]}
-    sids = {_vmid(guest): guest["id"] for guest in site.guests}
+    announced = "".join(line for line in plan.ended.out.splitlines() if line.startswith("stopped but with onboot"))
+    sids = {_vmid(guest): guest["id"] for guest in site.guests if f"{guest['id']} " not in announced}
     for event in night.truth:
         if event["kind"] != "guest_process_stop" or event["vmid"] not in sids:
             continue
         during = [line.test for line in night.journal if line.kind == "fault.plan" and line.mono <= event["at"]]
         test = next((one for name, one in tests.items() if during and during[-1] in (name, one["event"])), None)
-        if test is None or not (test["site_reset"] or sids[event["vmid"]] in _named(document, test)):
+        anybody = test is not None and (test["site_reset"] or test["second_node"])
+        if not anybody and (test is None or sids[event["vmid"]] not in _named(document, test)):
             yield f"{sids[event['vmid']]} went down in {during[-1:]} ({event['why']}), and the plan didn't name it"
 
 

@@ -10,6 +10,7 @@ import os
 import shutil
 import tempfile
 from collections.abc import Iterator
+from dataclasses import replace
 from itertools import islice
 from pathlib import Path
 
@@ -22,13 +23,35 @@ from properties import OF_A_NIGHT, plan_is_clear
 from tests.proof import share
 
 FIRST, _, LAST = os.environ.get("SEEDS", "1-100").partition("-")
-SMALL = (3, 19)
-"""Seeds of sites that are small enough for ``make test``."""
 
 
-@pytest.mark.parametrize("seed", SMALL)
-def test_a_small_site(seed: int) -> None:
-    play(seed, "quick", 2)
+def test_a_small_site() -> None:
+    play(19, "quick", 2)
+
+
+def test_each_property_holds_on_another_and_notices_a_forged_night() -> None:
+    site = draw(3)
+    with whole_run.place() as here:
+        plan = planned(site, here, "quick")
+        night = next(nights(site, here, "quick"))
+
+    def failing(**forged: object) -> set[str]:
+        return {holds.__name__ for holds in OF_A_NIGHT if any(holds(site, plan, replace(night, **forged)))}
+
+    def truth(kind: str, **wrong: object) -> list[dict[str, object]]:
+        return [event | wrong if event["kind"] == kind else event for event in night.truth]
+
+    skipped = [test | {"verdict": "not applicable"} for test in night.verdict["tests"]]
+    crash = next(event for event in night.truth if event["kind"] == "guest_process_stop" and "dead" in event["why"])
+    unforeseen = [line for line in night.journal if line.kind != "forecast"]
+    assert failing() == set()
+    assert failing(ended=replace(night.ended, returncode=6)) == {"ends_with_0"}
+    assert failing(verdict=night.verdict | {"tests": skipped}) == {"granted_tests_run"}
+    assert failing(truth=truth("recovery", node="elsewhere")) == failing(journal=unforeseen) == {"model_agrees"}
+    assert failing(truth=truth("guest_process_stop", at=0)) == {"only_named_guests_go_down"}
+    assert failing(truth=[crash | {"node": "gone"}] * 9 + night.truth) == {"no_more_crashes_than_planned"}
+    assert failing(truth=[*night.truth, {"kind": "dead", "node": crash["node"], "at": 0}]) == {"ends_as_found"}
+    assert failing(verdict=night.verdict | {"time": {"seconds": 9999}}) == {"time_is_right"}
 
 
 @pytest.mark.proof
