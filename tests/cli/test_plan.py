@@ -50,10 +50,10 @@ def test_a_simulated_site_is_planned_for(project: Shell) -> None:
     assert document["connected"] is True
     (other,), (master,) = (test["targets"] for test in document["tests"])
     assert other["name"] != master["name"], "no node is struck twice"
-    assert f"  1  power-cut, on {other['name']} (other-1): about 10 min" in done.lines
+    assert f"  1  power-cut, on {other['name']} (other-1): about 11 min 20 s" in done.lines
     assert "vm:107 build-box (bystander, not in HA, not in the inventory, permitted)" in done.out
-    assert f"  2  power-cut, on {master['name']} (crm-master): about 10 min" in done.lines
-    assert "2 tests would break something (scope one-per-role), about 20 min in all" in done.lines
+    assert f"  2  power-cut, on {master['name']} (crm-master): about 11 min 20 s" in done.lines
+    assert "2 tests would break something (scope one-per-role), about 22 min 40 s in all" in done.lines
     assert "GRANTED now: all 2, because the site is simulated; nothing was touched" in done.lines
     assert not (project.place / "reports").exists()
     assert not list(Path(project.environment["PVEHA_RUNTIME"]).glob("pveha-*/*/site.json"))
