@@ -94,6 +94,13 @@ def moves(test: TestFacts, sid: str, states: Sequence[str] = MOVING) -> list[Spa
     return spans if since is None else [*spans, (since, NEVER)]
 
 
+def ways_home(test: TestFacts, sid: str) -> list[Span]:
+    """Return the moves after HA recovered the guest from a fenced node."""
+    left = (seen for seen in changes(test, f"service/{sid}") if Placement.of(seen.old).state in ("fence", "recovery"))
+    recovered = min((seen.high for seen in left), default=NEVER)
+    return [span for span in moves(test, sid) if span[0] >= recovered]
+
+
 def outsiders(test: TestFacts, sid: str) -> Iterator[tuple[str, set[str]]]:
     """Yield each node that ran the VM while it was migrated alive between two other nodes, with those two.
 

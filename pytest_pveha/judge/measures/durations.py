@@ -5,14 +5,15 @@ Method: docs/explanation/method.md.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Any, Final
 
 from pytest_pveha.errors import Inconclusive
-from pytest_pveha.judge.guest_history import causes
+from pytest_pveha.judge.guest_history import causes, ways_home
 from pytest_pveha.judge.incident import begin_of, effect_of
+from pytest_pveha.judge.intervals import touches
 from pytest_pveha.judge.measured import Measured, at_least, between, seconds_down, seconds_up
 from pytest_pveha.judge.outages import (
     LASTING,
@@ -201,6 +202,7 @@ def judge_downtime(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
     Beside a ping, an agent adds only its outages of five seconds or more.
     While a fault holds up the guest's disks, its application may wait for them, so its port times it if it has one.
     Later outages don't count: the run moves guests back after the heal, and a container is away meanwhile.
+    If HA's failback does that before the claim, the longer of the two counts: the failover, or the way home.
     During an update every outage counts, because all of it is people's work.
 
     Raises:
@@ -208,6 +210,19 @@ def judge_downtime(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
             rebooted from inside meanwhile.
     """
     del params
+    if test.update or not (home := ways_home(test, subject)):
+        return _downtime(test, subject, lambda outage: True)
+
+    def homewards(outage: Outage) -> bool:
+        return outage.start_low is not None and touches((outage.start_low, outage.start_high), home)
+
+    parts = _downtime(test, subject, homewards), _downtime(test, subject, lambda outage: not homewards(outage))
+    low, highs = max(part.low for part in parts), [part.high for part in parts if part.high is not None]
+    worse = max(parts, key=lambda part: (part.censored, part.high is None, part.low))
+    return replace(worse, low=low, high=max(highs) if len(highs) == len(parts) else None)
+
+
+def _downtime(test: TestFacts, subject: str, counts: Callable[[Outage], bool]) -> Measured:
     fault = test.fault()
     begin = None if fault is None else test.tried_since() or fault.before
     low = high = 0
@@ -232,6 +247,7 @@ def judge_downtime(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
         if test.update and answers[0].answer == "bad":
             raise Inconclusive(f"probe {name} did not respond before the update already ({answers[0].saw})")
         away = [outage for outage in away if test.update or not _by_people(test, subject, outage)]
+        away = list(filter(counts, away))
         agent = asked_by(test, name) in ("agent", "process")
         if not agent:
             away = [outage for outage in away if not readdressed(test, subject, (outage.start_high, outage.end_low))]
