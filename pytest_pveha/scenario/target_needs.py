@@ -27,6 +27,7 @@ from pytest_pveha.scenario.site_guests import SiteGuests
 from pytest_pveha.scenario.site_nodes import SiteNodes
 from pytest_pveha.scenario.site_ring import SiteRing
 from pytest_pveha.terms.finding import Code, Finding, carried_by, define
+from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.left_out import NOT_APPLICABLE
 
 Kind = Literal["node", "guest", "storage", "cluster"]
@@ -189,6 +190,14 @@ def backup(asked: Asked, sid: str) -> None:
     if site.backups is not None and (row := site.cluster.guests().get(sid)) is not None:
         backups = backups_with(site, sid)
         newest_backup(backups, sid, node_with_newest(site, backups, sid, row.node))
+
+
+@need("agent", "guest")
+def agent(asked: Asked, sid: str) -> None:
+    """It is a container, or a VM with the option ``agent``: nothing else reaches a restored copy."""
+    cluster = asked.site.cluster
+    if GuestId.of(sid).is_vm and (row := cluster.guests().get(sid)) and not cluster.guest_state(sid, row.node).agent:
+        pytest.skip(f"not applicable: {sid} has no QEMU guest agent, so nobody could tell whether its copy boots")
 
 
 # --- of a shared storage

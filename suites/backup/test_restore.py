@@ -37,14 +37,14 @@ def restore_beside_itself(guest, faults, run, objectives):
 
 
 @pytest.mark.destructive(blast=BLAST, expected="3 min", breaks=("guest-restored",))
-@pytest.mark.needs(restore=True)
+@pytest.mark.needs(restore=True, target="agent")
 def test_restored_beside_itself(protected, faults, run, objectives):
     """A guest's newest backup is recent enough, and restoring it yields the same guest within the restore RTO."""
     restore_beside_itself(protected, faults, run, objectives)
 
 
 @pytest.mark.destructive(blast=BLAST, expected="3 min", breaks=("guest-restored",))
-@pytest.mark.needs(live_restore=True, target="vm")
+@pytest.mark.needs(live_restore=True, target=("vm", "agent"))
 def test_live_restored_beside_itself(protected, guests, faults, run, objectives):
     """A live restore yields the same VM, running before its disk is complete, and then completes the disk."""
     vm = guests.restorable_live(protected)

@@ -149,6 +149,15 @@ def test_guests_that_lack_what_a_test_needs_lose_their_turn(restored: str) -> No
     }
 
 
+def test_a_vm_without_an_agent_is_not_restored() -> None:
+    """Nobody could tell whether its copy boots."""
+    blocks, simulator = {**SITES["backups"][0], **ONE_EACH}, {"guests": [{"id": "vm:101", "agent": False}]}
+    with whole_run.place() as here:
+        assert planned(here, blocks, simulator, "-k", "test_restored")[1].keys() == {
+            "test_restored_beside_itself[vm:102]"
+        }
+
+
 def test_the_printed_consent_grants_the_guests_of_later_runs() -> None:
     with whole_run.place() as here:
         output, targets = planned(here, ONE_EACH, {}, "-k", "test_relocated", "--pveha-plan-consent")
