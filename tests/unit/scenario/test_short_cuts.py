@@ -15,6 +15,7 @@ from pytest_pveha.faults.safety.session import Session
 from pytest_pveha.observe.condition import Condition
 from pytest_pveha.scenario import injection
 from pytest_pveha.scenario.injection import Injection
+from pytest_pveha.scenario.watch import Watch
 from pytest_pveha.terms.finding import carried_by
 
 DATA = "all placement groups are active+clean"
@@ -36,7 +37,7 @@ def tried(
     session = fake(Session, standing=standing, injected=nullcontext())
     dead_men = fake(DeadMen, tag="pveha-0a1b2c3d-partition-1-trial")
     nobody: Any = None
-    faults = Injection(observer, nobody, session, dead_men, nobody)
+    faults = Injection(observer, fake(Watch, ask_witnesses=None), session, dead_men, nobody)
     faults._try_first(lambda tag: nobody, "partition-1-trial", unattended=False)
     return waited
 
