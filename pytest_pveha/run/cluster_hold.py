@@ -35,7 +35,8 @@ class ClusterHold:
         self._run = run
         self._lease: ClusterLease | None = None
         self._clear = False
-        self._lost: str | None = None
+        self._ours = True
+        """Whether the last question found the lease to be ours."""
         self._written = self._asked = 0
         """When the lease was last written, and when a node was last asked about it (mono ns)."""
 
@@ -70,21 +71,21 @@ class ClusterHold:
         While corosync forms a ring, a write hangs on each node in turn, and the run would neither watch nor heal. So
         during a fault the lease is only read, until half of it has run out.
         """
-        if self._lease is None or self._lost is not None:
-            return self._lost
+        if self._lease is None:
+            return None
         clock = self._site.clock
         age = (clock.now().mono - self._written) / SECOND
         only_look = self._in_force() and age < RUNS_FOR / 2
-        if age < RENEW or clock.now().mono - self._asked < (RENEW if only_look else AGAIN) * SECOND:
+        if age < RENEW or clock.now().mono - self._asked < (RENEW if only_look and self._ours else AGAIN) * SECOND:
             return None
-        self._asked = clock.now().mono
+        self._asked, self._ours = clock.now().mono, False
         try:
             self._lease.renew(self._site.cluster.shunned, only_look=only_look)
         except SiteBusy as busy:
-            self._lost = str(busy)
-            return self._lost
+            return str(busy)
         except SiteError as error:  # without quorum no lease can be written, and ours is still valid
             return f"the cluster's lease ran out and could not be renewed: {error}" if age >= RUNS_FOR else None
+        self._ours = True
         if not only_look:
             self._written = self._asked
         return None

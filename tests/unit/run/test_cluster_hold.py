@@ -55,6 +55,6 @@ def test_the_lease_outlasts_a_long_fault(night: Night) -> None:
     assert night.written == [900, 1800]
 
 
-def test_a_lease_that_is_broken_during_a_fault_stays_lost(night: Night) -> None:
+def test_a_lease_that_is_broken_during_a_fault_is_asked_about_again_soon(night: Night) -> None:
     night.taken_away = True
-    assert night.lasts(130, in_force=True) == "broken by a colleague"
+    assert night.lasts(120, in_force=True) == night.lasts(5, in_force=True) == "broken by a colleague"
