@@ -22,7 +22,7 @@ GUEST_BOOT = 30.0
 """Seconds for the boot of a guest that no run has measured."""
 
 FAILOVER = ha_timers.MASTER_FENCED[0] + ha_timers.STARTED[1]
-"""Seconds from a node's loss until HA has started its guests: usual for the CRM master, and less for other nodes."""
+"""Seconds until HA has restarted the guests of a lost CRM master. Other nodes fail over sooner."""
 
 POLICIES = (MIGRATE, "conditional", "freeze", "failover")
 
@@ -41,7 +41,7 @@ class Cost:
         return Cost(*(mine + its for mine, its in zip(self._figures, other._figures, strict=True)))
 
     def __or__(self, other: Cost) -> Cost:
-        """Return the larger of each figure: the bound if only one of the two happens."""
+        """Return the worst case if either of the two happens, but not both."""
         return Cost(*map(max, self._figures, other._figures))
 
     @property

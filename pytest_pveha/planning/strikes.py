@@ -92,7 +92,7 @@ class Strikes:
         )
 
     def _nodes(self, test: SuiteTest, subject: Subject) -> tuple[list[str], int]:
-        """Return the nodes that the test may hit, and how many of them."""
+        """Return the nodes that the test may choose, and how many of them it hits at most."""
         nodes, rooms = list(self.inventory.model.nodes), rooms_of(self.inventory)
         if test.losses > 1:
             return nodes, max(test.losses, side_size(test.role))

@@ -67,7 +67,7 @@ def table(verdict: Mapping[str, Any], names: Mapping[str, str]) -> dict[str, Any
 
 
 def lines(verdict: Mapping[str, Any]) -> list[str]:
-    """Return the lines for the terminal: how often guests stopped, if any may have, and which were down."""
+    """Return the terminal's lines about the guests' stops and downtime. A line with only zeros is left out."""
     guests, stops = _by_guest(verdict), verdict.get("stops") or ()
     told = [_in_short(sid, rows) for sid, rows in list(guests.items())[:_NAMED]]
     told += [f"{len(guests) - _NAMED} more in the report"] * (len(guests) > _NAMED)
