@@ -179,7 +179,8 @@ def test_only_the_expected_host_key_is_let_pass(place: Place, tmp_path: Path) ->
 def test_known_hosts_as_openssh_wrote_it(place: Place, tmp_path: Path) -> None:
     """What ssh-keyscan prints, plain and hashed by ssh-keygen, lets the host pass."""
     known = tmp_path / "known_hosts"
-    known.write_text(tool("ssh-keyscan", "-t", "ed25519", "-p", str(place.target.port), place.target.host))
+    scanned = tool("ssh-keyscan", "-t", "ed25519", "-p", str(place.target.port), place.target.host).splitlines()
+    known.write_text("".join(f"{line}\n" for line in scanned if not line.startswith("#")))  # Debian 13's adds comments
     assert place.target.host_keys[0] in known.read_text()
     assert place.ssh(host_keys=(), known_hosts=known).run("true", deadline=place.within()).exit_status == 0
     tool("ssh-keygen", "-q", "-H", "-f", str(known))
