@@ -35,8 +35,14 @@ _CREATED = re.compile(r"new volume ID is '(?P<volume>[^']+)'")
 _REMOVED = re.compile(r"temporary volume '(?P<volume>[^']+)' success?fully? removed")
 _RESCAN = "rescan volumes..."
 """Lines in the log of a VM's restore (qemu-server 9.2.6, QemuServer.pm)."""
-_KILLED = ("unexpected status", "unable to get last line", "unable to open file")
-"""How a task ends whose worker couldn't clean up, as after a reset of its node (pve-common 9.2.1, PVE/UPID.pm)."""
+_KILLED = (
+    "unexpected status",
+    "unable to get last line",
+    "unable to open file",
+    "unable to extract last line",
+    "unable to read tail",
+)
+"""How a task ends whose worker couldn't clean up, as after a reset of its node (pve-common 8.3.8 and 9.2.1)."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -137,9 +137,9 @@ HEADLINES = {
             finding="HA on {subject} could not update its watchdog",
             remedy="Run “systemctl status watchdog-mux” on {subject}", level="warning",
         ),
-        Headline(
+        Headline(  # before pve-ha-manager 5.1.2, an LRM also "loses" the lock that it released for a short maintenance
             "lock-lost", "an LRM lost the lock under which it acts", ("pve-ha-lrm",),
-            r"lost lock 'ha_|=> lost_agent_lock", warns=UNPLANNED,
+            r"lost lock 'ha_(?!.*No such file)|(?<!maintenance )=> lost_agent_lock", warns=UNPLANNED,
             finding="the LRM of {subject} lost its lock", remedy=_READ_HA, level="warning",
         ),
         Headline(

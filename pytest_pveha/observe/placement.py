@@ -17,7 +17,7 @@ from pytest_pveha.observe.observer import Observer
 @expectation(
     "rules-not-obeyed",
     "guests were not where their HA rules allow within {within:duration}",
-    "Check “ha-manager rules config” for conflicts. Read “journalctl -u pve-ha-crm” on the CRM master",
+    "Check the HA rules or groups for conflicts. Read “journalctl -u pve-ha-crm” on the CRM master",
 )
 def by_the_rules(guests: Guests) -> Condition:
     """Each guest is where HA's rules allow it while these nodes are online, beside and apart from the guests they

@@ -534,7 +534,8 @@ def _rules_known(observer: Observer) -> Answer:
 @check(
     "homes",
     "HA moves guests back to the nodes that the inventory prefers",
-    "Run `ha-manager set SID --failback 1` or change the guest's rule; if this is intended, correct `preferred_node` "
+    "Run `ha-manager set SID --failback 1` (PVE 8: `ha-manager groupset GROUP --nofailback 0`) "
+    "or change the guest's rule; if this is intended, correct `preferred_node` "
     "in the inventory",
     short="Guest failback",
     headline="after a recovery, HA won't move {subject} back to {node}, which the inventory prefers",

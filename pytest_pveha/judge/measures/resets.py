@@ -17,6 +17,7 @@ from pytest_pveha.judge.measured import Measured, between, counted
 from pytest_pveha.judge.records import SECOND, TestFacts, strings, text
 from pytest_pveha.judge.registry import Definition, HasName, Measure, names
 from pytest_pveha.judge.watched import answered_since
+from pytest_pveha.record.kinds import Seen
 
 STAMP_AFTER_FEED: Final = round(0.3 * SECOND)
 """How long after an LRM fed its watchdog its status is in the cluster's file system (LRM.pm: lock, feed, status)."""
@@ -31,6 +32,8 @@ LRM_ROUND: Final = 10 * SECOND
 WARNS_AFTER: Final = (50 * SECOND, 52 * SECOND)
 """watchdog-mux warns of a client that has not fed it for so long: it counts whole seconds, and looks once a second
 (pve-ha-manager watchdog-mux.c)."""
+EXPIRES_AFTER: Final = (MUX_TIMEOUT, MUX_TIMEOUT + 2 * SECOND)
+"""The same for the line that it has given the client up, which is the only one on Proxmox VE 8."""
 
 SOFTDOG: Final = "Software Watchdog"
 """What softdog calls itself (softdog.c)."""
@@ -125,8 +128,8 @@ def _until_death(test: TestFacts, node: str, low: int, high: int) -> Measured:
 def judge_starved_for(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return the seconds from the last feed of a node's watchdog to its death; of the node with the shortest time.
 
-    watchdog-mux warns 50 s after the last feed in the node's journal, which was read while the node lived. A node that
-    died without a warning was last fed one LRM round before the cut, or later.
+    watchdog-mux logs a warning 50 s after the last feed, and the expiry after 60 s. A node that died without either
+    line was last fed one LRM round before the cut, or later.
 
     Raises:
         Inconclusive: the claim names no node, or nobody saw the death of one.
@@ -136,11 +139,11 @@ def judge_starved_for(test: TestFacts, subject: str, params: Mapping[str, Any]) 
     spans = {}
     for node in nodes_to_die(params):
         death = death_of(test, node)
-        warned = _starving(test, node, begin, death.low)
-        if warned is None:
+        fed = _last_feed(test, node, begin, death.low)
+        if fed is None:
             spans[node] = 0, death.high - (begin - LRM_ROUND)
         else:
-            spans[node] = death.low - warned[1] + WARNS_AFTER[0], death.high - warned[0] + WARNS_AFTER[1]
+            spans[node] = death.low - fed[1], death.high - fed[0]
     measured = least_of(spans)
     return replace(measured, about=measured.about + _bmc_logs(test, sorted(spans)))
 
@@ -157,15 +160,19 @@ def starved_for(nodes: Iterable[HasName]) -> Measure:
     return Measure(params={"nodes": names(nodes)})
 
 
-def _starving(test: TestFacts, node: str, begin: int, died: int) -> Span | None:
-    """Return when watchdog-mux first warned of a client that didn't feed it again."""
-    lines = [*test.told(f"starving/{node}"), *test.told(f"fed/{node}")]
-    clients: dict[str, Span] = {}
-    for seen in sorted((seen for seen in lines if begin <= seen.low <= died), key=lambda seen: seen.high):
-        clients.pop(seen.new, None)
-        if seen.what.startswith("starving/"):
-            clients[seen.new] = seen.low, seen.high
-    return min(clients.values(), default=None)
+def _last_feed(test: TestFacts, node: str, begin: int, died: int) -> Span | None:
+    """Return the last feed of the client that starved first. Clients that the log doesn't name count as one."""
+
+    def logged(word: str) -> list[Seen]:
+        return [seen for seen in test.told(f"{word}/{node}") if begin <= seen.low <= died]
+
+    unfed = [
+        warning
+        for warning in logged("starving")
+        if not any(fed.new == warning.new and fed.high >= warning.high for fed in logged("fed"))
+    ]
+    lines, (least, most) = (unfed, WARNS_AFTER) if unfed else (logged("expired"), EXPIRES_AFTER)
+    return min(((seen.low - most, seen.high - least) for seen in lines), default=None)
 
 
 def nodes_to_die(params: Mapping[str, Any]) -> list[str]:

@@ -5,7 +5,6 @@ What the cluster says of a node may be wrong. A cut leaves SSH alone, so that th
 
 from __future__ import annotations
 
-import re
 from contextlib import suppress
 
 from pytest_pveha.clock import SECOND
@@ -16,7 +15,7 @@ from pytest_pveha.handles.node import PROCESSES, Node, Processes
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.watchers.polling import EVERY, Turns
 from pytest_pveha.observe.watchers.streaks import Streaks
-from pytest_pveha.record.kinds import Seen
+from pytest_pveha.observe.watchers.watchdog_log import WatchdogLog
 from pytest_pveha.terms.placement import seen_name
 
 WITNESS_TIMEOUT = 2.0
@@ -26,9 +25,6 @@ STARVING = 30 * SECOND
 """Nanoseconds without quorum after which the journal of a node's watchdog is read. It warns 50 s after its last feed,
 which may be 10 s older than the cut; quorum is lost some seconds after the cut."""
 
-WARNED = re.compile(r"client \(PID (?P<pid>\d+)\) watchdog (?P<what>is about to expire|was updated before expiring)")
-"""What watchdog-mux writes when a client has not fed it for 50 s, and when it then does (watchdog-mux.c)."""
-
 
 class Witness:
     """Notes what each node does whenever the run looks at the site, and when the node could be asked."""
@@ -37,7 +33,7 @@ class Witness:
         self._observer = observer
         self._clock = observer.site.clock
         self._streaks = Streaks(observer.write, EVERY)
-        self._warnings: set[tuple[str, float]] = set()
+        self._logs: dict[str, WatchdogLog] = {}
         observer.afresh("process/", *map(seen_name, ("quorate", "members", "votes", "device")))
         self._streaks.expect("api")
         self._turns = Turns(observer, nodes, self._ask, self._streaks)
@@ -58,6 +54,8 @@ class Witness:
     def stop(self) -> None:
         """Write when each node was seen."""
         self._turns.stop()
+        for log in self._logs.values():
+            log.stop()
         self._streaks.stop()
 
     def _ask(self, node: Node) -> None:
@@ -69,8 +67,12 @@ class Witness:
             self._note_votes(node, answers.of(corosync.QUORUM), processes)
         lost = self._observer.began(seen_name("quorate", node=node.name))
         starving = lost is not None and self._clock.now().mono - lost >= STARVING
-        if starving and self._observer.last(seen_name("quorate", node=node.name)) == "no":
-            self._note_warnings(node)
+        if (
+            starving
+            and node.name not in self._logs
+            and self._observer.last(seen_name("quorate", node=node.name)) == "no"
+        ):
+            self._logs[node.name] = WatchdogLog(self._observer, node)
 
     def _note_votes(self, node: Node, quorum: corosync.Quorum, processes: Processes) -> None:
         for what, value in (
@@ -80,25 +82,3 @@ class Witness:
             (seen_name("device", node=node.name), "none" if quorum.device is None else str(quorum.device)),
         ):
             self._observer.note(what, value, processes.asked_at, processes.answered_at, "ssh")
-
-    def _note_warnings(self, node: Node) -> None:
-        """Write when watchdog-mux warned that it is not fed, by our clock. The node may lose these lines in a reset."""
-        try:
-            offset = node.clock_offset(self._clock.deadline(WITNESS_TIMEOUT))
-            lines = node.journal(
-                self._observer.incident.since, ("watchdog-mux",), self._clock.deadline(WITNESS_TIMEOUT)
-            )
-        except SiteError:
-            return
-        now = self._clock.now()
-        for line in lines:
-            warning = WARNED.search(line.text)
-            if warning is None or (node.name, line.at) in self._warnings:
-                continue
-            self._warnings.add((node.name, line.at))
-            ours = now.mono + round((line.at - offset.offset) * SECOND) - now.utc
-            error = round((offset.error + 0.001) * SECOND)
-            word = "starving" if warning["what"].startswith("is about") else "fed"
-            low, high = max(0, ours - error), max(0, ours + error)
-            seen = Seen(f"{word}/{node.name}", None, warning["pid"], low, high, f"journal {node.name}")
-            seen.write_to(self._observer.write)

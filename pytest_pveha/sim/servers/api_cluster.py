@@ -10,6 +10,7 @@ from typing import Any
 from pytest_pveha.sim.servers.api_registry import AUDIT, PARAMETERS, ApiError, Call, route
 from pytest_pveha.sim.servers.api_tasks import task_entry
 from pytest_pveha.sim.servers.facts import CPUS, REPOSITORY_ID, Facts
+from pytest_pveha.sim.world import versions
 from pytest_pveha.sim.world.corosync import TOKEN
 from pytest_pveha.sim.world.model import Guest, Node
 from pytest_pveha.sim.world.rules import listed
@@ -85,7 +86,7 @@ def _guest_resource(facts: Facts, guest: Guest) -> dict[str, Any]:
         "maxcpu": 1,
         "maxdisk": 0,
         "maxmem": guest.spec.memory_bytes,
-        **guest_memory(guest, running=running),
+        **guest_memory(facts, guest, running=running),
         "name": guest.name,
         "netin": 0,
         "netout": 0,
@@ -150,9 +151,11 @@ def used(facts: Facts, node: Node) -> int:
     return min(_SYSTEM + guests, facts.world.points.ask("node_memory", node.spec.memory_bytes, node))
 
 
-def guest_memory(guest: Guest, *, running: bool) -> dict[str, int]:
+def guest_memory(facts: Facts, guest: Guest, *, running: bool) -> dict[str, int]:
     """Return the guest's use of memory, by its own count and by its node's. A container has only the first."""
     uses = guest.spec.uses if running else 0
+    if not versions.has(facts.world.spec.version, versions.HOST_MEMORY):
+        return {"mem": uses}
     return {"mem": uses, "memhost": uses if guest.kind == "vm" else 0}
 
 

@@ -146,7 +146,7 @@ def _guest_entry(facts: Facts, guest: Guest) -> dict[str, Any]:
         "disk": 0,
         "maxdisk": 0,
         "maxmem": guest.spec.memory_bytes,
-        **guest_memory(guest, running=uptime is not None),
+        **guest_memory(facts, guest, running=uptime is not None),
         "name": guest.name,
         "netin": 0,
         "netout": 0,

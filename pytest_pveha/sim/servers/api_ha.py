@@ -102,13 +102,14 @@ def set_resource(call: Call, sid: str) -> None:
 @route("DELETE", "/cluster/ha/resources/{sid}", CONSOLE)
 def remove_resource(call: Call, sid: str) -> None:
     """Remove the guest from HA, and from all rules unless ``purge`` is 0."""
-    call.only("purge")
+    purges = _has(call, versions.PURGES)
+    call.only(*["purge"] if purges else [])
     sid = _sid(call, sid)
     call.writing()
     store = call.world.pmxcfs.store
     if store.resources.pop(sid, None) is None:
         raise ApiError(500, f"cannot delete service '{sid}', not HA managed!")
-    if call.params.get("purge", "1") == "1":
+    if purges and call.params.get("purge", "1") == "1":
         for name, rule in list(store.rules.items()):
             left = [other for other in listed(rule["resources"]) if other != sid]
             rule["resources"] = ",".join(left)

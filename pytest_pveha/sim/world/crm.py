@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.timeline import Event
+from pytest_pveha.sim.world import versions
 from pytest_pveha.sim.world.daemon import Daemon
 from pytest_pveha.sim.world.master import Master
 from pytest_pveha.sim.world.model import Node
@@ -128,7 +129,8 @@ class Crm(Daemon):
         master = manager.get("master_node")
         if master and master != self._node.name and manager["node_status"].get(master) == "online":
             return False
-        return bool(store.commands or manager.get("service_status") or manager.get("disarm"))
+        stale = manager.get("service_status") and versions.has(self._world.spec.version, versions.CLEANS_UP)
+        return bool(store.commands or stale or manager.get("disarm"))
 
     def _eligible(self) -> bool:
         """Return whether this round may take the manager's lock.

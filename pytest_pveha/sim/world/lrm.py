@@ -9,9 +9,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
+from pytest_pveha.sim.world import versions
 from pytest_pveha.sim.world.daemon import Daemon
 from pytest_pveha.sim.world.model import Facts, Node
-from pytest_pveha.sim.world.pmxcfs import agent_lock
+from pytest_pveha.sim.world.pmxcfs import LOCK_LIFETIME, agent_lock
 from pytest_pveha.sim.world.service import active_count, fenced_count
 from pytest_pveha.sim.world.workers import Workers
 
@@ -36,6 +37,8 @@ class Lrm(Daemon):
         self._tries = 0
         self._idle_rounds = 0
         self._lost_at = 0
+        self._renews_until = 0
+        """Until then it would renew its lock instead of taking it."""
         self.workers = Workers(world, node, self._say, lambda: self.alive, self._workers_idle)
         self.mode = "active"
         self.timestamp = 0
@@ -49,6 +52,13 @@ class Lrm(Daemon):
     def watched(self) -> bool:
         """Whether it has the watchdog open."""
         return self._node.watchdog.active
+
+    @property
+    def _needs(self) -> str:
+        return "needs" if self._has(versions.SPELLING) else "need"
+
+    def _has(self, feature: tuple[int, ...]) -> bool:
+        return versions.has(self._world.spec.version, feature)
 
     def hurry(self) -> None:
         """Bring the next round forward to within a few seconds."""
@@ -176,7 +186,8 @@ class Lrm(Daemon):
             self._close_watchdog()
             self._end()
             return True
-        self._say(f"got shutdown request in state 'lost_agent_lock' - detected {count} running services")
+        got = "got" if self._has(versions.SPELLING) else "get"
+        self._say(f"{got} shutdown request in state 'lost_agent_lock' - detected {count} running services")
         if self.mode == "restart" and self._world.timeline.now - self._lost_at > _GIVES_UP:
             self._say("lost agent lock and restart request for over 90 seconds - giving up!")
             self._end()
@@ -228,7 +239,7 @@ class Lrm(Daemon):
 
     def _maintenance(self) -> None:
         if self._fence_requested():
-            self._say("node needs to be fenced during maintenance mode - releasing agent_lock")
+            self._say(f"node {self._needs} to be fenced during maintenance mode - releasing agent_lock")
             self._lose()
         elif self.mode == "disarm" and not self._busy() and not self.workers.busy:
             self._say("HA disarm requested during maintenance, releasing agent lock and watchdog")
@@ -266,8 +277,14 @@ class Lrm(Daemon):
         """Take or renew the node's lock and feed the watchdog; return whether both worked."""
         lock = agent_lock(self._node.name)
         before = self._world.pmxcfs.holds(lock, self._node)
+        now = self._world.timeline.now
+        if not before and now < self._renews_until and not self._has(versions.CLEANS_UP):
+            if self.state == "maintenance":
+                self._say(f"lost lock '{lock} - cfs lock update failed - No such file or directory")
+            return False
         if not self._world.pmxcfs.grab(lock, self._node):
             return False
+        self._renews_until = now + LOCK_LIFETIME * SECOND
         if not before:
             self._say(f"successfully acquired lock '{lock}'")
         if self._node.watchdog.active:
@@ -282,7 +299,7 @@ class Lrm(Daemon):
 
     def _keep_lock(self) -> bool:
         if self._world.quorate(self._node) and self._fence_requested():
-            self._say("node needs to be fenced - releasing agent_lock")
+            self._say(f"node {self._needs} to be fenced - releasing agent_lock")
             self._lose()
             return False
         if self._hold_lock():
@@ -328,7 +345,7 @@ class Lrm(Daemon):
         return {sid: service for sid, service in sorted(self._services().items()) if service["node"] == self._node.name}
 
     def _busy(self) -> int:
-        return active_count(self._services(), self._node.name)
+        return active_count(self._services() if self._has(versions.INCOMING) else self._mine(), self._node.name)
 
     def _fence_requested(self) -> bool:
         manager = self._world.pmxcfs.read(self._node).manager

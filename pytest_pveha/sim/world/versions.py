@@ -8,6 +8,20 @@ DISARM = (9, 1, 9)
 """Disarming, the entry ``fencing`` and the watchdog in an LRM's text: the oldest version they were recorded on."""
 COUNTS_ALL = (9, 1, 9)
 """The scheduler also counts guests that aren't under HA (pve-ha-manager 5.1.2): the oldest recorded version with it."""
+WARNS = (9, 0)
+"""watchdog-mux warns before a client expires, and ends right after that (pve-ha-manager 5.0.1)."""
+INCOMING = (9, 0)
+"""An idle LRM wakes up for a guest that is still migrating to it (pve-ha-manager 5.0.1)."""
+HOST_MEMORY = (9, 0)
+"""``memhost`` of a guest."""
+PURGES = (9, 1)
+"""A removed resource also leaves its rules (pve-ha-manager 5.0.7)."""
+NAMES_CLIENTS = (9, 1, 9)
+"""watchdog-mux logs its clients' pids, and when they come and go (pve-ha-manager 5.1.2)."""
+CLEANS_UP = (9, 1, 9)
+"""A CRM becomes master just to drop removed services, and an LRM forgets a released lock (pve-ha-manager 5.1.2)."""
+SPELLING = (9, 1, 9)
+"""The LRM's log lines without their typing errors (pve-ha-manager 5.1.2)."""
 MESSAGE = (8, 4)
 """Errors say their text in the body too (libpve-http-server-perl 5.2.0); before, in the reason phrase alone."""
 

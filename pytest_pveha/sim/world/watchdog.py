@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.timeline import Event
+from pytest_pveha.sim.world import versions
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.world.core import Core
@@ -40,10 +41,20 @@ class Watchdog:
     def _node(self) -> Node:
         return self._world.nodes[self._name]
 
+    def _has(self, feature: tuple[int, ...]) -> bool:
+        return versions.has(self._world.spec.version, feature)
+
+    def _say_since(self, feature: tuple[int, ...], text: str) -> None:
+        if self._has(feature):
+            self._world.log(self._node, _IDENT, text)
+
+    def _named(self, client: int) -> str:
+        return f"client (PID {client})" if self._has(versions.NAMES_CLIENTS) else "client"
+
     def open(self, client: int) -> None:
         """Watch the LRM with that pid from now on."""
         self.active, self._client, self._fed, self._warned = True, client, self._world.timeline.now, False
-        self._world.log(self._node, _IDENT, f"added new client (PID {client}) to watch")
+        self._say_since(versions.NAMES_CLIENTS, f"added new client (PID {client}) to watch")
         self._arm()
 
     def feed(self) -> None:
@@ -51,8 +62,7 @@ class Watchdog:
         self._fed = self._world.timeline.now
         if self._warned and not self._expired:
             self._warned = False
-            text = f"client (PID {self._client}) watchdog was updated before expiring"
-            self._world.log(self._node, _IDENT, text)
+            self._say_since(versions.WARNS, f"{self._named(self._client)} watchdog was updated before expiring")
             self._arm()
 
     def close(self) -> None:
@@ -60,8 +70,8 @@ class Watchdog:
         if self.active and not self._expired and not self._gone:
             self.active = False
             text = f"client (PID {self._client}) has disconnected cleanly. Removing it gracefully from the watch"
-            self._world.log(self._node, _IDENT, text)
-            self._world.log(self._node, _IDENT, "all watchdog client connections to the multiplexer closed")
+            self._say_since(versions.NAMES_CLIENTS, text)
+            self._say_since(versions.NAMES_CLIENTS, "all watchdog client connections to the multiplexer closed")
 
     def forget(self) -> None:
         """Forget everything, since the node is dead."""
@@ -71,7 +81,7 @@ class Watchdog:
         """Reset the node within ten seconds: a client's process died without closing."""
         if self._gone or self._expired:
             return
-        self._give_up(f"client (PID {client}) did not stop watchdog")
+        self._give_up(f"{self._named(client)} did not stop watchdog")
         self._starve()
 
     def neglect(self, client: int) -> Event:
@@ -79,7 +89,7 @@ class Watchdog:
 
         def expire() -> None:
             if not self._gone and not self._expired:
-                self._give_up(f"client (PID {client}) watchdog expired")
+                self._give_up(f"{self._named(client)} watchdog expired")
                 self._starve()
 
         return self._world.on(self._node, EXPIRY, expire, "watchdog-mux gives up")
@@ -129,10 +139,11 @@ class Watchdog:
         self.say_driver()
 
     def _give_up(self, why: str) -> None:
-        """Stop feeding the hardware; a second later the multiplexer ends, and its client goes on without it."""
+        """Stop feeding the hardware; since PVE 9 the multiplexer then ends, and its client goes on without it."""
         self._expired = True
         self._world.log(self._node, _IDENT, f"{why} - disable watchdog updates")
-        self._world.on(self._node, 1.0, self._end, "watchdog-mux ends")
+        if self._has(versions.WARNS):
+            self._world.on(self._node, 1.0, self._end, "watchdog-mux ends")
 
     def _end(self) -> None:
         if self._expired and not self._gone and not self._halted:
@@ -169,7 +180,7 @@ class Watchdog:
             self._arm()
             return
         self._warned = True
-        self._world.log(self._node, _IDENT, f"client (PID {self._client}) watchdog is about to expire")
+        self._say_since(versions.WARNS, f"{self._named(self._client)} watchdog is about to expire")
         # the multiplexer looks once a second
         tick = self._world.rng(f"mux {self._name}").uniform(0.2, 0.85)
         fed = self._fed
@@ -178,7 +189,7 @@ class Watchdog:
     def _expire(self, fed: int) -> None:
         if not self.active or self._fed != fed or self._halted:
             return
-        self._give_up(f"client (PID {self._client}) watchdog expired")
+        self._give_up(f"{self._named(self._client)} watchdog expired")
         left = self._world.rng(f"mux {self._name}").uniform(9.9, 10.0)
         self._world.on(self._node, left, self._bite, "hardware watchdog")
 

@@ -13,6 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
+from pytest_pveha.sim.world import versions
 from pytest_pveha.sim.world.model import Facts, Node
 from pytest_pveha.sim.world.service import MAX_RESTART, MOVING
 
@@ -162,8 +163,9 @@ class Workers:
         self._say(f"stopping service {task.sid}", worker)
 
         def ended(good: bool) -> None:
-            how = "service status {} stopped" if good else "unable to stop service {} (still running)"
-            self._say(how.format(task.sid), worker)
+            stop = "stop" if versions.has(self._world.spec.version, versions.SPELLING) else "stop stop"
+            failed = f"unable to {stop} service {task.sid} (still running)"
+            self._say(f"service status {task.sid} stopped" if good else failed, worker)
             then(good)
 
         acts, by = self._world.guest_acts, (_IDENT, worker)

@@ -172,6 +172,20 @@ def test_a_death_without_a_warning_came_too_early_or_nobody_knows(at: float, ver
     assert compare(starved(at=at), "at_least", 60) == verdict
 
 
+def test_without_a_warning_it_counts_from_sixty_seconds_before_the_expiry() -> None:
+    """As on Proxmox VE 8. An expiry before the cut or after the death proves nothing."""
+    found = starved(warned(57, "unnamed", "expired"))
+    assert (found.low, found.high) == (pytest.approx(69, abs=0.02), pytest.approx(72, abs=0.02))
+    assert starved(warned(-5, "unnamed", "expired"), warned(200, "unnamed", "expired")).low == 0
+
+
+def test_of_unnamed_clients_the_first_warning_after_any_feed_counts() -> None:
+    """As on Proxmox VE 9.0."""
+    both = warned(46, "unnamed"), warned(53, "unnamed")
+    assert starved(*both).low == pytest.approx(70, abs=0.02)
+    assert starved(*both, warned(54, "unnamed", "fed")).low == 0
+
+
 def test_a_warning_before_the_cut_is_another_matter() -> None:
     """It was about something else."""
     assert starved(warned(-5)).low == 0

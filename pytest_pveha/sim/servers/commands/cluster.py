@@ -9,6 +9,7 @@ from pytest_pveha.sim.servers.commands.acts import attempt
 from pytest_pveha.sim.servers.commands.registry import command, option
 from pytest_pveha.sim.servers.facts import KERNEL, Facts, date_text
 from pytest_pveha.sim.servers.shell import Invocation, Result
+from pytest_pveha.sim.world import versions
 from pytest_pveha.sim.world.files import Stalled
 from pytest_pveha.sim.world.model import Node
 
@@ -165,15 +166,15 @@ def _ha_manager(call: Invocation) -> Result:
             if sid not in (resource["sid"] for resource in call.facts.ha_resources):
                 return Result(255, err=f"no such resource '{sid}'\n")
             return _queue(call.facts, f"{verb} {sid} {target}")
-        case ["set", sid, "--failback", value]:
+        case ["set", sid, "--failback", value] if versions.has(call.facts.world.spec.version, versions.RULES):
             return attempt(lambda: call.facts.world.set_failback(call.facts.node.name, sid, int(value)))
-        case ["set", sid, "--delete", "failback"]:
+        case ["set", sid, "--delete", "failback"] if versions.has(call.facts.world.spec.version, versions.RULES):
             return attempt(lambda: call.facts.world.set_failback(call.facts.node.name, sid, None))
         case ["crm-command", *words]:
             return _crm_command(call.facts, words)
-        case ["rules", "remove", name]:
+        case ["rules", "remove", name] if versions.has(call.facts.world.spec.version, versions.RULES):
             return attempt(lambda: call.facts.world.remove_rule(call.facts.node.name, name))
-        case ["rules", "add", kind, name, *words]:
+        case ["rules", "add", kind, name, *words] if versions.has(call.facts.world.spec.version, versions.RULES):
             given = {key: option(words, f"--{key}") for key in ("resources", "nodes", "affinity", "strict")}
             return attempt(lambda: call.facts.world.add_rule(call.facts.node.name, kind, name, given))
         case _:
@@ -187,9 +188,9 @@ def _crm_command(facts: Facts, words: list[str]) -> Result:
             if name not in facts.world.nodes:
                 return Result(255, err=f"no such cluster node '{name}'\n")
             line = f"{verb}-node-maintenance {name}"
-        case ["disarm-ha", ("freeze" | "ignore") as mode]:
+        case ["disarm-ha", ("freeze" | "ignore") as mode] if versions.has(facts.world.spec.version, versions.DISARM):
             line = f"disarm-ha {mode}"
-        case ["arm-ha"]:
+        case ["arm-ha"] if versions.has(facts.world.spec.version, versions.DISARM):
             line = "arm-ha"
         case _:
             return Result(255, err="ERROR: unknown command 'ha-manager crm-command " + " ".join(words) + "'\n")

@@ -6,6 +6,7 @@ import re
 
 from pytest_pveha.sim.servers.commands.registry import command, option
 from pytest_pveha.sim.servers.shell import Invocation, Result
+from pytest_pveha.sim.world.versions import parsed
 
 _PACKAGES = {
     "corosync": "3.1.9-pve2",
@@ -17,13 +18,21 @@ _PACKAGES = {
     "openssh-server": "1:10.0p1-7",
     "systemd": "257.9-1~deb13u1",
 }
+_OLDER: dict[tuple[int, ...], dict[str, str]] = {
+    (8, 4): {"pve-cluster": "8.1.3", "pve-ha-manager": "4.0.7", "qemu-server": "8.4.10", "proxmox-ve": "8.4.0"},
+    (9, 0): {"pve-cluster": "9.0.6", "pve-ha-manager": "5.0.4", "qemu-server": "9.0.16", "proxmox-ve": "9.0.0"},
+}
 
 
 @command("dpkg-query")
 def _dpkg_query(call: Invocation) -> Result:
     form = option(call.args, "-f", "--showformat") or "${Package}\t${Version}\n"
     names = [arg for at, arg in enumerate(call.args) if not arg.startswith("-") and call.args[at - 1] not in ("-f",)]
-    versions = {**_PACKAGES, "pve-manager": call.facts.world.spec.version}
+    versions = {
+        **_PACKAGES,
+        **_OLDER.get(parsed(call.facts.world.spec.version)[:2], {}),
+        "pve-manager": call.facts.world.spec.version,
+    }
     out, err = "", ""
     for name in names:
         if name not in versions:
