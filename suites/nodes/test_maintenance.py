@@ -18,18 +18,23 @@ from pytest_pveha.terms.ha_timers import ROUND
 LEFT = 6 * ROUND
 """Seconds in which HA must call the node online again (measured: 14)."""
 
+LASTS = {True: "1 min", False: "2 min"}
+"""By whether HA can be disarmed. An older LRM can't take a lock again for two minutes after it has released it
+(pve-ha-manager before 5.1.2, Env/PVE2.pm)."""
+
 
 @pytest.mark.destructive(blast="one node's guests move", expected="3 min", breaks=("maintenance",))
 @pytest.mark.roles("other", "crm-master")
 @pytest.mark.needs(losses=1)
-def test_maintenance_on_and_off(victim, residents, homes, nodes, guests, faults, run, objectives):
+def test_maintenance_on_and_off(victim, residents, homes, cluster, nodes, guests, faults, run, objectives):
     """A node in maintenance keeps its vote and is not fenced; HA moves its guests away, and back as its rules say."""
+    duration = LASTS[cluster.can_disarm()]
     run.watch(guests, nodes)
     with faults.maintenance(victim):
         run.expect(ha.started(residents, on=nodes - {victim}))
         run.expect(node.empty(victim))
         run.expect(node.votes(victim))
-        run.hold("1 min")
+        run.hold(duration)
     run.expect(ha.online(victim))
     run.expect(homes.returned(residents, victim))
     run.expect(node.not_fenced(victim))

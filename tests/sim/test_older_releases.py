@@ -5,9 +5,24 @@ from __future__ import annotations
 import pytest
 import whole_run
 
-pytestmark = pytest.mark.slow
+from pytest_pveha.handles.node import JournalLine
+from pytest_pveha.observe.news import HEADLINES
 
 
+@pytest.mark.parametrize(
+    ("text", "lost"),
+    [
+        ("lost lock 'ha_agent_pve1_lock - cfs lock update failed - No such file or directory", False),
+        ("status change maintenance => lost_agent_lock", False),
+        ("lost lock 'ha_agent_pve1_lock - cfs lock update failed - Permission denied", True),
+        ("status change active => lost_agent_lock", True),
+    ],
+)
+def test_lock_that_was_released_for_maintenance_is_not_lost(text: str, lost: bool) -> None:
+    assert HEADLINES["lock-lost"].told_by(JournalLine(0.0, "pve-ha-lrm", text)) is lost
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("version", "defects", "logged", "verdict"),
     [
@@ -26,8 +41,10 @@ def test_long_loss_of_quorum(version: str, defects: list[str], logged: set[str],
     assert (seen, outcome.verdict["verdict"].split()[0]) == (logged, verdict)
 
 
-def test_lock_that_an_lrm_released_for_maintenance_is_not_lost() -> None:
+@pytest.mark.slow
+@pytest.mark.parametrize("version", ["8.4.21", "9.1.9"])
+def test_node_leaves_maintenance_in_time(version: str) -> None:
     with whole_run.place() as here:
         suite = whole_run.ROOT / "suites" / "nodes" / "test_maintenance.py::test_maintenance_on_and_off"
-        outcome = whole_run.run(here.inventory(version="8.4.21"), here, "-k", "other-1", suites=suite)
+        outcome = whole_run.run(here.inventory(version=version), here, "-k", "other-1", suites=suite)
     assert (outcome.test("other-1")["verdict"], outcome.test("other-1")["findings"]) == ("accepted", [])
