@@ -181,12 +181,15 @@ def _by_token(options: argparse.Namespace, clock: Clock) -> AbstractContextManag
 
     place, token = api_endpoint(options.target), options.token_id or TOKEN_ID
     if not options.token_file and not os.environ.get(TOKEN):
+        from pytest_pveha.planning.token_roles import under_policy
+
         user, _, name = TOKEN_ID.partition("!")
+        otherwise = "\n".join(under_policy(TOKEN_ID, "PVEAuditor"))
         raise UsageError(
             "the API needs a token that may read. Type this on any node; the last command prints the secret:\n"
             f"  pveum user add {user}\n"
             f"  pveum acl modify / --users {user} --roles PVEAuditor\n"
-            f"  pveum user token add {user} {name} --privsep 0\n"
+            f"  pveum user token add {user} {name} --privsep 0\n{otherwise}\n"
             f"Then put the secret into the variable {TOKEN}, or name its file with --token-file"
         )
     secret = SecretRef.parse(f"file:{options.token_file}" if options.token_file else f"env:{TOKEN}")

@@ -202,7 +202,8 @@ class _Site:
             return f"env:{TOKEN}"
         if (kept := self._secret("api-token")).exists():
             return f"file:{kept.name}"
-        from pytest_pveha.planning.token_roles import restore_commands, token_commands
+        from pytest_pveha.planning.token_roles import TOKEN as NAME
+        from pytest_pveha.planning.token_roles import restore_commands, token_commands, under_policy
 
         say("The site needs an API token. Type this as root on any node; the last command prints the secret:")
         for line in token_commands():
@@ -210,6 +211,8 @@ class _Site:
         say("For test guests, canaries, backups and restores also:")
         for line in restore_commands():
             say(f"  {line}")
+        for line in under_policy(NAME, "HaTestRun HaTestRestore"):
+            say(line)
         say("On Proxmox VE 8, write VM.Monitor instead of VM.GuestAgent.…")
         if self.options.no_questions:
             raise UsageError(f"there is no API token; name its file with --token-file, or set {TOKEN}")

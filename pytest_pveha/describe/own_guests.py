@@ -32,7 +32,8 @@ def propose(source: Source, draft: Draft) -> None:
             draft.put("replication", "max_age", value="30 min", guess="twice Proxmox's default interval of a job")
             tier = {"rto": "10 min", "rpo": "30 min"}
             draft.put("objectives", "tiers", SILVER, value=tier, guess="what you promise for replicated guests")
-        first = max(_FIRST, (draft.get("backup", "restore", "ids") or [0])[-1] + 1)
+        low, high = draft.get("backup", "restore", "ids") or (0, 0)
+        first, copies = max(_FIRST, high + 1), range(low, high + 1)
         count = max(_FEWEST, len(draft.get("nodes")) * len(fitting))
-        draft.put("test_guests", "ids", value=free_range(source, first, count), guess="free numbers")
+        draft.put("test_guests", "ids", value=free_range(source, first, count, copies), guess="free numbers")
         draft.put("production", value="spare")

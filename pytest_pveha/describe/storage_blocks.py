@@ -5,11 +5,13 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Mapping
 from contextlib import suppress
+from itertools import chain
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.describe.draft import Draft
 from pytest_pveha.describe.source import Source
 from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.handles import next_id
 from pytest_pveha.handles.backups import Backup
 from pytest_pveha.handles.ceph import Ceph, shell
 from pytest_pveha.handles.ceph.api import has_none
@@ -81,10 +83,13 @@ def backup(source: Source, draft: Draft) -> None:
             restores_onto(source, draft, onto)
 
 
-def free_range(source: Source, least: int, count: int) -> list[int]:
-    """Return the first and the last of so many numbers that no guest has."""
-    numbers = {GuestId.of(sid).vmid for sid in source.guests}
-    first = next(first for first in range(least, 10**9, count) if numbers.isdisjoint(range(first, first + count)))
+def free_range(source: Source, least: int, count: int, besides: Collection[int] = ()) -> list[int]:
+    """Return the first and the last of so many numbers that no guest has, if possible where ``next-id`` allows."""
+    allowed = next_id.policy(source.cluster).numbers
+    numbers = {GuestId.of(sid).vmid for sid in source.guests} | {*besides}
+    inside = range(max(least, allowed.start), allowed.stop - count + 1, count)
+    firsts = chain(inside, range(allowed.stop - count, allowed.start - 1, -count), range(least, 10**9, count))
+    first = next(first for first in firsts if numbers.isdisjoint(range(first, first + count)))
     return [first, first + count - 1]
 
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from pytest_pveha.failover.memory import free_memory, needs
 from pytest_pveha.failover.model import State, obstacle
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.identity import one_way
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +74,8 @@ def _against(state: State, sid: str, node: str) -> str:
         return why
     if node not in rules.candidates().get(sid, {node}):
         return f"a strict HA rule keeps it off {node}"
+    if one_way(state.versions(), state.running[sid], node):
+        return f"it can't migrate to {node} and back while the cluster is half upgraded"
     if rivals := sorted(rival for rival in state.ha.rivals.get(sid, ()) if state.running.get(rival) == node):
         return f"HA keeps it apart from {rivals[0]} on {node}"
     return obstacle(state, sid, state.running[sid], node) or state.lacks(sid, node) or ""

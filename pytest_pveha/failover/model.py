@@ -37,6 +37,8 @@ class State:
     """Node → the bytes of its swap, and the bytes that KSM saves there."""
     lacks: Callable[[str, str], str | None] = lambda sid, node: None
     """Guest and node → what it needs there besides its disks and doesn't find, as a clause."""
+    versions: Callable[[], Mapping[str, str]] = dict
+    """Node → its version of pve-manager."""
 
     @cached_property
     def running(self) -> dict[str, str]:

@@ -14,7 +14,7 @@ from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, Reach, Restor
 from pytest_pveha.faults.restore_allowed import not_restorable
 from pytest_pveha.faults.safety.objections.ourselves import AGENT_ASKED, AGENT_USED
 from pytest_pveha.faults.verbs import Faults, FaultScenario, verb
-from pytest_pveha.handles import job_exclusions, restored_guests
+from pytest_pveha.handles import job_exclusions, next_id, restored_guests
 from pytest_pveha.handles.backups import NOT_OWNER, WRONG_KEY, Backup, Backups, Contents
 from pytest_pveha.handles.cluster import BackupJob
 from pytest_pveha.handles.guest import Guest
@@ -31,6 +31,7 @@ from pytest_pveha.observe.free_numbers import places, vacant
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.kinds import BackupLine, Note
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.identity import without_identity
 from pytest_pveha.terms.refusals import (
     COPY_NOT_ISOLATED,
     INVENTORY_INCOMPLETE,
@@ -216,7 +217,7 @@ class GuestRestored(Fault):
     def owns(self, settings: Mapping[str, str], *, restored: bool) -> bool:
         """Whether that configuration is ours: we restored to it, and it has our tag or is a restore's stub."""
         tags = re.split(r"[;, ]", settings.get("tags", ""))
-        return restored and (self.tag in tags or settings.keys() <= STUB)
+        return restored and (self.tag in tags or without_identity(settings).keys() <= STUB)
 
     def _step(self, observer: Observer) -> bool:
         """Take the undo's next step. Return False if there is none."""
@@ -368,7 +369,8 @@ def chosen(observer: Observer, guest: Guest) -> Choice:
         node = (terms.node or _roomiest(observer)) if backups.shared() else source
         if (number := _vacant(observer, site.backups, terms, node)) is None:
             first, last = terms.ids
-            raise refusal(NO_FREE_ID, f"no number from {first} to {last} is free; widen backup.restore.ids")
+            hint = next_id.policy(site.cluster).hint
+            raise refusal(NO_FREE_ID, f"no number from {first} to {last} is free{hint}; widen backup.restore.ids")
         copy = str(GuestId(GuestId.of(guest.sid).kind, str(number)))
         contents = _contents(observer, backups, backup, copy, node)
         if contents.is_of_another(site.copies.settings(guest.sid, before.node) or {}):

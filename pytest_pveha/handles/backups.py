@@ -20,6 +20,7 @@ from pytest_pveha.handles.json_reply import JsonObject, an_object, kind, some_ro
 from pytest_pveha.handles.node import Node
 from pytest_pveha.inventory.storage import Backup as Block
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.identity import identity
 from pytest_pveha.wire.pve_api import PveApi, api_path
 
 KEYS = "/etc/pve/priv/storage"
@@ -73,12 +74,18 @@ class Contents:
     """The guest's configuration, without its snapshots."""
     saved: frozenset[str] = frozenset()
     """The keys of a VM's drives whose data the backup has."""
+    taken: int = 0
+    """Epoch seconds."""
 
     def is_of_another(self, guest: Mapping[str, str]) -> bool:
-        """Return whether it has no mark in common with the guest that has this configuration.
+        """Return whether it is of another guest than the one with this configuration: by its uid, else by its marks.
 
         A backup is named only by a number, which another cluster or an earlier guest may have used too.
+        A uid that is younger than the backup proves nothing, because an older node may have dropped the earlier one.
         """
+        (saved, _), (uid, since) = (identity(one.get("meta", "")) for one in (self.settings, guest))
+        if saved and uid and (saved == uid or since < self.taken):
+            return saved != uid
         theirs, ours = _marks(self.settings), _marks(guest)
         return bool(theirs and ours) and theirs.isdisjoint(ours)
 
@@ -162,7 +169,8 @@ class Backups:
                 break
             if match := _SETTING.fullmatch(line):
                 settings[match["key"]] = match["value"]
-        return Contents(settings, frozenset(hint["key"] for hint in map(_SAVED.fullmatch, text.splitlines()) if hint))
+        saved = frozenset(hint["key"] for hint in map(_SAVED.fullmatch, text.splitlines()) if hint)
+        return Contents(settings, saved, backup.taken)
 
     def key_on(self, node: Node, deadline: Deadline | None = None) -> bool:
         """Return whether that node has the key of encrypted backups (PBSPlugin in pve-storage), without reading it."""

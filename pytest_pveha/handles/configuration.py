@@ -21,6 +21,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.handles.shell_reading import Answers, Reading, printed, whatever_printed
 from pytest_pveha.handles.storages import MOUNTED_AT, mounts
+from pytest_pveha.terms.identity import without_identity
 from pytest_pveha.terms.requests import DISK, NODE_FILES, OPTIONS, ChangeRequest
 
 ENABLED, RUNS, MOUNTED, READ_ONLY = "enabled", "enabled and running", "mounted", "mounted read-only"
@@ -179,7 +180,7 @@ def _of_guest(lines: Iterable[str]) -> dict[str, str]:
             settings[key] = f"{settings[key]}\n{value.strip()}" if key in settings else value.strip()
     coming = sections.get("[PENDING]", {})
     gone = {name.strip().lstrip("!") for name in coming.pop("delete", "").split(",")}
-    settings = {key: value for key, value in sections[""].items() if key not in gone} | coming
+    settings = without_identity({key: value for key, value in sections[""].items() if key not in gone} | coming)
     for key in list(filter(DISK.fullmatch, settings)):
         volume, *options = settings[key].split(",")
         settings[key] = ",".join([volume, *sorted(filter(_OF_VOLUME.match, options))])

@@ -15,9 +15,10 @@ from typing import Any
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
+from pytest_pveha.handles import nvme
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import all_of, into, one_of, piped, quote
-from pytest_pveha.handles.shell_reading import Reading, good, printed
+from pytest_pveha.handles.shell_reading import Reading, good, printed, whatever_printed
 from pytest_pveha.wire.ssh import CommandResult
 
 Server = tuple[str, int]
@@ -62,9 +63,9 @@ class Path:
     works: bool
     session: Session | None = None
     hba: str = ""
-    """Fibre Channel: the WWPN of the node's port."""
+    """Fibre Channel: the WWPN of the node's port. NVMe: its NIC or address."""
     target_port: str = ""
-    """Fibre Channel: the WWPN of the array's port."""
+    """Fibre Channel: the WWPN of the array's port. NVMe: the portal."""
     in_use: bool = True
     """Whether it is in the group of paths that gets the requests."""
     standby: bool = False
@@ -102,6 +103,10 @@ class Lun:
     """The settings that say so."""
     holds_root: bool = False
     """Whether the node's own system is on it."""
+    subsystem: str = ""
+    """NVMe: the name of its subsystem."""
+    expected: int = 0
+    """The paths that Proxmox VE's managed multipath expects; 0 if it doesn't say."""
 
     @property
     def late(self) -> float:
@@ -131,7 +136,7 @@ class PhysicalVolume:
     name: str
     """Its device; ``[unknown]`` if that is missing."""
     lun: Lun | None
-    """None if it isn't directly on a SAN: a local disk, DRBD, NVMe."""
+    """None if it isn't directly on a SAN: a local disk, DRBD."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,16 +163,18 @@ def portal_name(portal: Server) -> str:
     return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
 
 
-def read(node: Node, deadline: Deadline | None = None, *, lvm: bool = False) -> San:
+def read(node: Node, deadline: Deadline | None = None, *, lvm: bool = False, for_checks: bool = False) -> San:
     """Return the node's LUNs, by one command. No request goes to a LUN, so this works while they hang.
 
     Args:
         lvm: also ask LVM, which does read the LUNs.
+        for_checks: also read the expected paths, and NVMe over Fabrics, whose paths no fault can break.
 
     Raises:
         ProtocolError: a tool's answer is invalid, or the node has multipath devices and multipathd doesn't answer.
     """
-    answers = node.ask_all(deadline, _DISKS, _SESSIONS, _MAPS, _POLLING, *[_VOLUMES] * lvm)
+    more = [nvme.FILES, _MANAGED] * for_checks
+    answers = node.ask_all(deadline, _DISKS, _SESSIONS, _MAPS, _POLLING, *[_VOLUMES] * lvm, *more)
     disks, sessions = _Disks(node.name, answers.of(_DISKS)), answers.of(_SESSIONS)
     by_disk = {disk: session for session in sessions for disk in session.disks}
     luns: list[Lun] = []
@@ -181,6 +188,10 @@ def read(node: Node, deadline: Deadline | None = None, *, lvm: bool = False) -> 
             ) from error
     luns += _unmapped(disks, by_disk, {path.device for lun in luns for path in lun.paths})
     luns = [_as_used(lun, disks) for lun in luns]
+    if for_checks:
+        expected = {wwid: int(count) for wwid, count in _EXPECTED.findall(answers.of(_MANAGED))}
+        luns = [replace(lun, expected=expected.get(lun.wwid, 0)) for lun in luns]
+        luns += _namespaces(list(nvme.controllers(answers.of(nvme.FILES))))
     volumes = tuple(_volumes(answers.of(_VOLUMES), disks, luns)) if lvm else ()
     return San(tuple(luns), sessions, volumes)
 
@@ -188,6 +199,13 @@ def read(node: Node, deadline: Deadline | None = None, *, lvm: bool = False) -> 
 def set_path(device: str, verb: str) -> tuple[str, ...]:
     """Return the command that makes multipathd ``fail`` a path and stop checking it, or ``reinstate`` it."""
     return ("multipathd", verb, "path", device)
+
+
+def _namespaces(controllers: list[nvme.Controller]) -> Iterator[Lun]:
+    for device, wwid in sorted({disk for one in controllers for disk in one.disks}):
+        having = [one for one in controllers if (device, wwid) in one.disks]
+        paths = tuple(Path(one.name, one.live, None, one.source, one.portal) for one in having)
+        yield Lun(wwid, paths, device, *max(one.patience for one in having), subsystem=having[0].subsystem)
 
 
 def _as_used(lun: Lun, disks: _Disks) -> Lun:
@@ -204,6 +222,7 @@ def _volumes(listed: str, disks: _Disks, luns: list[Lun]) -> Iterator[PhysicalVo
     """
     by_path = {path.device: lun for lun in luns for path in lun.paths}
     by_device = {device: lun for lun in luns for device in disks.maps_on(lun.paths[0].device)} | by_path
+    by_device |= {lun.device: lun for lun in luns if lun.subsystem}
     direct = {(group, by_path[device]): f"/dev/{device}" for group, device in disks.groups if device in by_path}
     for group, uuid, name in (line.strip().split("|") for line in listed.split("\n") if line.count("|") == 2):
         lun = by_device.get(disks.below(name))
@@ -345,6 +364,9 @@ def _text(node: str, result: CommandResult) -> str:
 
 _RUNS = into(quote("pidof", "multipathd"), "/dev/null")
 """A question to a stopped multipathd would start it, by its socket."""
+_MANAGED = whatever_printed("cat", "/etc/pve/multipath.cfg")
+_EXPECTED = re.compile(r"^wwid: *(\S+)\n(?:[ \t].*\n)*?[ \t]+paths-expected +(\d+)", re.MULTILINE)
+"""Source: pve-storage of Proxmox VE 9.3, Multipath/Config.pm. Its maps are multipathd's, like all others."""
 _DISKS = printed("lsblk", "--raw", "--noheadings", "-o", "PATH,KNAME,PKNAME,TYPE,WWN,TRAN,MOUNTPOINT")
 _SESSIONS: Reading[tuple[Session, ...]] = Reading(
     lambda seconds: one_of(quote("timeout", seconds, "iscsiadm", "-m", "session", "-P", "3"), quote("true")), _sessions

@@ -98,7 +98,7 @@ class RestoredGuests:
             free_id = self._api.get("/cluster/nextid", deadline=deadline, vmid=number).value
         except ProtocolError as error:
             if error.status == HTTPStatus.BAD_REQUEST:
-                return False
+                return "was used before" in str(error)  # in case that next-id applies here too
             raise
         return str(free_id) == str(number)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
-from pytest_pveha.clock import Clock
+from pytest_pveha.clock import READ, Clock
 from pytest_pveha.handles.agent import Inside
 from pytest_pveha.handles.backups import Backups
 from pytest_pveha.handles.ceph import Ceph
@@ -94,3 +94,7 @@ class Site:
             self.pbs.close()
         for node in self.nodes:
             node.close()
+
+    def versions(self) -> dict[str, str]:
+        """Return the version of pve-manager on each node that tells it."""
+        return self.nodes.answering(lambda node: self.cluster.versions(self.clock.deadline(READ), node.name))

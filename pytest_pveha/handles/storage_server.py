@@ -15,7 +15,7 @@ from pytest_pveha.handles import multipath, storages
 from pytest_pveha.handles.guest_devices import Drive
 from pytest_pveha.handles.multipath import Lun, Path, San, Server, portal_name
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.storages import ISCSI, LVM, NFS, SERVED, Defined, Mount
+from pytest_pveha.handles.storages import ISCSI, LVM, NFS, NVME, SERVED, Defined, Mount
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +98,8 @@ def luns_of(storage: Defined, san: San) -> tuple[Lun, ...]:
 
     LVM is found by its volume group: ``base`` is optional, and names only the first LUN (pve-storage, LVMPlugin.pm).
     """
+    if storage.type == NVME:
+        return tuple(lun for lun in san.luns if lun.subsystem == storage.target)
     if storage.type == ISCSI:
         return san.of_target(storage.target)
     return san.of_group(storage.group) if storage.type == LVM else ()

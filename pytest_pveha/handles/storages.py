@@ -24,14 +24,16 @@ from pytest_pveha.inventory.storage import Backup as BackupBlock
 from pytest_pveha.passes import once_per_pass
 from pytest_pveha.wire.pve_api import PveApi, api_path
 
-NFS, ISCSI, LVM, PBS = "nfs", "iscsi", "lvm", "pbs"
+NFS, ISCSI, NVME, LVM, PBS = "nfs", "iscsi", "nvmeof", "lvm", "pbs"
 SERVED: Final = {NFS: 2049, ISCSI: 3260}
 """Storage types whose data one machine provides to all nodes, with their default TCP ports."""
 
 HOLDS_GUESTS: Final = frozenset({"images", "rootdir"})
 """Content types of storages for the disks of VMs and containers (pvesm(1), content)."""
+_GENERIC: Final = {"vm-vol": "images", "ct-vol": "rootdir"}
+"""The narrower content types of Proxmox VE 9.3, with those that include them (pve-storage, generic_vtype)."""
 
-_VOLUME = re.compile(r"(\S.*?) +\S+ +[a-z]+ +(?:-|~?\d+)(?: +(\d+))? *$")
+_VOLUME = re.compile(r"(\S.*?) +\S+ +[a-z][a-z-]* +(?:-|~?\d+)(?: +(\d+))? *$")
 """A line of ``pvesm list``: volume, format, type, size (approximate or missing in newer versions), and owner
 (pve-storage, CLI/pvesm.pm). An image's name may contain blanks."""
 
@@ -50,7 +52,7 @@ class Defined:
     path: str = ""
     """nfs, cifs, cephfs, dir: the mount point or folder."""
     target: str = ""
-    """iscsi: the target's name."""
+    """iscsi: the target's name; nvmeof: the subsystem's."""
     server: str = ""
     """nfs: the server; iscsi: the portal; both as configured."""
     base: str = ""
@@ -61,6 +63,8 @@ class Defined:
     """rbd, cephfs: whether it is on another Ceph cluster than the nodes' own."""
     group: str = ""
     """lvm: its volume group."""
+    portals: int = 0
+    """nvmeof: the number of its portals."""
 
     @property
     def in_qemu(self) -> bool:
@@ -69,13 +73,13 @@ class Defined:
 
     @property
     def may_be_on_san(self) -> bool:
-        """Return whether it is iSCSI, or shared LVM. Only the nodes know what is below that."""
-        return not self.disabled and (self.type == ISCSI or (self.type == LVM and self.shared))
+        """Return whether it is iSCSI, NVMe over Fabrics, or shared LVM. Only the nodes know what is below that."""
+        return not self.disabled and (self.type in (ISCSI, NVME) or (self.type == LVM and self.shared))
 
     @property
     def allocates(self) -> bool:
         """Return whether guests can get new disks there. Bare LUNs can't be made (pve-storage, ISCSIPlugin.pm)."""
-        return not self.disabled and bool(self.content & HOLDS_GUESTS) and self.type not in (ISCSI, "iscsidirect")
+        return not self.disabled and bool(self.content & HOLDS_GUESTS) and self.type not in (ISCSI, NVME, "iscsidirect")
 
     @property
     def takes_backups(self) -> bool:
@@ -298,17 +302,18 @@ def _defined(row: JsonObject) -> Defined:
     return Defined(
         name=row.word("storage"),
         type=row.word("type"),
-        shared=row.truth("shared", False) or row.word("type") == PBS,
+        shared=row.truth("shared", False) or row.word("type") in (PBS, NVME),
         content=_content(row),
         nodes=frozenset(row.word("nodes", "").split(",")) - {""},
         disabled=row.truth("disable", False),
         path=row.word("path", ""),
-        target=row.word("target", ""),
+        target=row.word("target", "") or row.word("subsysnqn", ""),
         server=row.word("server", "") or row.word("portal", ""),
         base=row.word("base", "").partition(":")[0],
         pool=row.word("pool", ""),
         external=bool(row.values.get("monhost")),
         group=row.word("vgname", ""),
+        portals=len(re.findall(r"[^,;\s]+", row.word("portals", ""))) if row.word("type") == NVME else 0,
     )
 
 
@@ -323,4 +328,4 @@ def _found(row: JsonObject) -> Found:
 
 
 def _content(row: JsonObject) -> frozenset[str]:
-    return frozenset(row.word("content", "").split(",")) - {""}
+    return frozenset(_GENERIC.get(name, name) for name in row.word("content", "").split(",")) - {""}

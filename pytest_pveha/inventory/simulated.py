@@ -116,6 +116,8 @@ class SimulatedNode(Block):
     """This node's `kernel.panic`."""
     clock: Annotated[float, Field(ge=-3600, le=3600)] = 0.0
     """How far this node's clock is ahead."""
+    version: Version | None = None
+    """This node's Proxmox VE version, in a half upgraded cluster."""
 
 
 class SimulatedPath(Block):
@@ -190,7 +192,7 @@ class Simulator(Block):
     speed: Annotated[float, Field(gt=0, le=1000)] | None = None
     """Speed of `pveha sim` relative to real time. Test runs ignore it."""
     version: Version = "9.1.9"
-    """The Proxmox VE version. 8.4 has HA groups instead of rules and lacks newer API calls."""
+    """The Proxmox VE version. 8.4 has HA groups instead of rules and lacks newer API calls. 9.3 has guest uids."""
     starts_at: Moment | None = None
     """The nodes' time when the site starts. Default: 2026-01-02T08:00:00Z; for `pveha sim`, now."""
     token_coefficient: Annotated[int, Field(ge=0, le=5000)] = 125
@@ -429,6 +431,7 @@ def _node(simulator: Simulator, play: SimulatedNode) -> dict[str, Any]:
         "watchdog": play.watchdog or simulator.watchdog,
         "kernel_panic": simulator.kernel_panic if play.kernel_panic is None else play.kernel_panic,
         "clock": play.clock,
+        "version": play.version or "",
     }
 
 

@@ -36,7 +36,7 @@ class SimulatedStorage(Block):
     nvme: bool = False
     """SAN: NVMe over Fabrics, whose paths only the kernel knows."""
     plugin: Word | None = None
-    """SAN: the type of a vendor's plug-in that uses the LUN instead of LVM."""
+    """SAN: the type of a vendor's plug-in that uses the LUN instead of LVM, or `nvmeof`."""
     no_path_retry: Annotated[int, Field(ge=0, le=10000)] | Literal["queue"] = 24
     """SAN: for how many checks of 5 s multipath queues without a path."""
 

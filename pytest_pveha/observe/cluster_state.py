@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cache, cached_property
 from typing import TypeVar
 
 from pytest_pveha.errors import SiteError, Unreachable
@@ -100,8 +100,9 @@ class ClusterState:
         """What the model needs."""
         memory = {name: (load.memory, load.used) for name, load in self.loads.items()}
         return State(
-            self.ha, self.guests, memory, self.hardware, lambda: self.storages, self._synced, self._reserve, self._lacks
-        )
+            self.ha, self.guests, memory, self.hardware, lambda: self.storages, self._synced, self._reserve,
+            self._lacks, cache(self.site.versions),
+        )  # fmt: skip
 
     def failover(self, loss: Loss) -> dict[str, Outcome]:
         """Return what becomes of the guests of these nodes."""

@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterator
 
+from pytest_pveha.handles import next_id
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storages import Defined
 from pytest_pveha.terms.guest_id import GuestId
 
 
-def vacant(site: Site, numbers: Iterable[int], owns_volume: Callable[[int], bool]) -> Iterator[int]:
-    """Yield those of the numbers that no guest, HA resource, replication job or volume has."""
+def vacant(site: Site, numbers: Collection[int], owns_volume: Callable[[int], bool]) -> Iterator[int]:
+    """Yield those of the numbers that no guest, HA resource, replication job or volume has, and that ``next-id``
+    doesn't refuse as used. Those outside of its range come last."""
     sids = [*site.cluster.guests(), *site.cluster.ha_rules().resources]
     used = {GuestId.of(sid).vmid for sid in sids} | {job.vmid for job in site.replication.jobs().values()}
-    return (number for number in numbers if number not in used and site.copies.free(number) and not owns_volume(number))
+    policy = next_id.policy(site.cluster)
+    spent = next_id.used_before(next(iter(site.nodes))) if policy.unique else []
+    ordered = (number for inside in (True, False) for number in numbers if (number in policy.numbers) == inside)
+    fresh = (number for number in ordered if number not in used and not any(number in span for span in spent))
+    return (number for number in fresh if site.copies.free(number) and not owns_volume(number))
 
 
 def places(site: Site, wanted: Callable[[Defined], object], first: str = "") -> Iterator[tuple[str, str]]:

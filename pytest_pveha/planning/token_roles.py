@@ -43,3 +43,16 @@ def restore_commands() -> tuple[str, ...]:
         f'pveum role add HaTestRestore --privs "{" ".join(RESTORES)}"',
         f"pveum acl modify / --users {user} --roles HaTestRestore",
     )
+
+
+def under_policy(token: str, roles: str) -> tuple[str, ...]:
+    """Return the advice for a datacenter whose ``token-policy`` wants an expiry date or privilege separation.
+
+    We can't read that option without a token. Source: the tests of assert_token_policy in pve-access-control of 9.3.
+    """
+    user, _, name = token.partition("!")
+    return (
+        "If the datacenter's token policy refuses the token, type this instead, with a lifetime that it allows:",
+        f"  pveum user token add {user} {name} --privsep 1 --expire $(date -d '30 days' +%s)",
+        *(f"  pveum acl modify / --tokens '{token}' --roles {role}" for role in roles.split()),
+    )

@@ -10,6 +10,7 @@ from itertools import islice
 from typing import NamedTuple
 
 from pytest_pveha.errors import SiteError
+from pytest_pveha.handles import next_id
 from pytest_pveha.handles.guest_devices import hardware
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storages import Defined, Found
@@ -21,6 +22,7 @@ from pytest_pveha.provision.own_guest import OwnGuest as OwnGuest
 from pytest_pveha.provision.ownership import LISTING, free_numbers
 from pytest_pveha.provision.templates import Template, read_template
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.identity import one_way
 from pytest_pveha.terms.refusals import (
     BAD_TEMPLATE,
     INVENTORY_INCOMPLETE,
@@ -60,6 +62,7 @@ def lay_out(site: Site, nodes: Iterable[str]) -> tuple[OwnGuest, ...]:
     """Return one guest on each of these nodes for each kind of storage that HA guests can use there.
 
     Local ZFS counts if the inventory has the block ``replication``. A node without such a storage gets none.
+    In a half upgraded cluster, each guest is kept to the nodes from which it can migrate home.
 
     Raises:
         PreflightRefused: they can't be created, or the site doesn't say.
@@ -77,14 +80,19 @@ def lay_out(site: Site, nodes: Iterable[str]) -> tuple[OwnGuest, ...]:
 def _lay_out(site: Site, block: OwnGuests, homes: Sequence[str]) -> tuple[OwnGuest, ...]:
     template = read_template(site, block.template, addressed=bool(block.addresses)) if block.template else None
     states = site.nodes.each(lambda node: site.storages.found(node.name, site.clock.deadline(LISTING)))
-    usable, disks = _usable(site, states, template), _disks(site)
-    spots = [(node, storage) for node in homes for storage in _one_of_each_kind(site, node, usable, disks)]
+    versions, disks = site.versions(), _disks(site)
+    peers = {home: {node: states[node] for node in states if not one_way(versions, home, node)} for home in homes}
+    if template:  # its clones migrate from its node
+        peers = {home: {} if one_way(versions, template.node, home) else peers[home] for home in homes}
+    usable = {home: _usable(site, peers[home], template) for home in homes}
+    spots = [(node, storage) for node in homes for storage in _one_of_each_kind(site, node, usable[node], disks)]
     if not spots:
-        raise refusal(NO_STORAGE, f"no shared or replicated storage for new disks is active on {', '.join(homes)}")
+        where = ", ".join(homes) + " and on another node of that release" * any(one != states for one in peers.values())
+        raise refusal(NO_STORAGE, f"no shared or replicated storage for new disks is active on {where}")
     members = site.cluster.membership().online.keys()
     guests = []
     for number, (node, storage) in zip(_numbers(site, block, spots), spots, strict=True):
-        having = usable[storage]
+        having = usable[node][storage]
         guest = OwnGuest(str(GuestId.vm(number)), f"{TAG}-{number}", node, storage.name)
         if members - set(having):
             guest = replace(guest, only_on=having)
@@ -138,7 +146,8 @@ def _numbers(site: Site, block: OwnGuests, spots: Sequence[tuple[str, Defined]])
     free = free_numbers(site, range(first, last + 1), {storage.name for _, storage in spots})
     numbers = list(islice(free, len(spots)))
     if len(numbers) < len(spots):
-        raise refusal(NO_IDS, f"the test guests need {len(spots)} free VMIDs, and {first} to {last} has {len(numbers)}")
+        has = f"{len(numbers)}{next_id.policy(site.cluster).hint}"
+        raise refusal(NO_IDS, f"the test guests need {len(spots)} free VMIDs, and {first} to {last} has {has}")
     return numbers
 
 

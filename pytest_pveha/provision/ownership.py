@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
 
 from pytest_pveha.errors import SiteError
@@ -54,7 +54,7 @@ def has_mark(site: Site, backup: Volume, mark: str) -> bool:
     return mark in site.nodes[backup.node].command(site.clock.deadline(LISTING), "pvesm", "extractconfig", backup.id)
 
 
-def free_numbers(site: Site, numbers: Iterable[int], storages: Collection[str]) -> Iterator[int]:
+def free_numbers(site: Site, numbers: Collection[int], storages: Collection[str]) -> Iterator[int]:
     """Yield those of the numbers that own nothing. Only these storages must respond: we delete disks on no other.
 
     Backups count, because a job that backs up our guest would prune them. Those of earlier test guests don't.

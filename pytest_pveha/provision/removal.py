@@ -27,6 +27,7 @@ from pytest_pveha.provision.own_guest import OwnGuest
 from pytest_pveha.provision.ownership import LISTING, Volume, has_mark, volumes_at, volumes_on
 from pytest_pveha.terms.finding import some
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.identity import without_identity
 from pytest_pveha.terms.tasks import BACKUP, task_type
 
 TRIES = 5
@@ -184,6 +185,7 @@ class _Removal:
     def _is_our_stub(self, guest: OwnGuest, settings: Mapping[str, str]) -> bool:
         """Whether the configuration is empty, and one of our commands that leave such a one was killed."""
         cut = [command for batch, state in self._states.items() if batch.guest == guest for command in state.cut]
+        settings = without_identity(settings)
         empty = all(key in ("lock", "digest") or text.strip() == _CLONING for key, text in settings.items())
         return empty and any(command[:2] == (guest.tool, verb) for command in cut for verb in _LEAVE_STUBS)
 

@@ -1,7 +1,7 @@
 """Checks of storages on a SAN: every node has the same LUNs, over several paths, and waits for a failover.
 
 Only what is seen to be broken fails a site. A single path, short queueing or one NIC may be the design, and warn.
-Shared LVM on DRBD is none of their business. A storage whose paths can't be read, as on NVMe, warns and never passes.
+Shared LVM on DRBD is none of their business. A storage whose paths can't be read warns and never passes.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ UNMAPPED = define(
 )
 VANISHED = define(
     "storage-paths-missing",
-    "{subject} has fewer paths to a LUN than other nodes",
+    "{subject} has fewer paths to a LUN than other nodes, or than configured",
     "Compare `multipath -ll` on the nodes: a path that stays down is removed from its map. Check the cables and the "
     "zoning of {subject}, and rescan",
     "warning",
@@ -134,7 +134,7 @@ def _of_sans(ask: Callable[[Observer, _Seen], Answer]) -> Ask:
         maybe = candidates(site)
         having = site.nodes.named(name for name in site.nodes.names if any(storage.on(name) for storage in maybe))
         lvm = any(storage.may_be_on_san for storage in maybe)
-        seen = _Seen(maybe, having.each(lambda node: multipath.read(node, lvm=lvm)))
+        seen = _Seen(maybe, having.each(lambda node: multipath.read(node, lvm=lvm, for_checks=True)))
         if seen.names:
             answer = ask(observer, seen)
         elif folders := ", ".join(storage.name for storage in maybe if storage.shared and storage.type in _FOLDERS):
@@ -191,7 +191,8 @@ def luns_alike(observer: Observer, seen: _Seen) -> Answer:
 @check(
     "storage-paths",
     "Every node has two working paths to each LUN",
-    "Look at `multipath -ll` and `iscsiadm -m session -P 1` on the node, and check the path's cable, switch and port",
+    "Look at `multipath -ll` and `iscsiadm -m session -P 1`, or `nvme list-subsys`, on the node, and "
+    "check the path's cable, switch and port",
     short="SAN paths",
     headline="{subject} has lost its redundant path to a LUN",
     code="storage-path-down",
@@ -212,6 +213,8 @@ def paths_work(observer: Observer, seen: _Seen) -> Answer:
         if down := ", ".join(str(path) for path in lun.paths if not path.works):
             troubles = fewer if len(lun.working) != 1 else last if of[0].may_be_on_san else perhaps
             troubles.append((node, f"{_of(lun, of)}: {down} is down"))
+        elif len(lun.paths) < (expected := max(lun.expected, *(storage.portals for storage in of))):
+            vanished.append((node, f"{_of(lun, of)} has {len(lun.paths)} of {expected} configured paths"))
         elif len(lun.paths) == 1:
             single.append((node, f"{_of(lun, of)} has only {lun.paths[0]}"))
         elif lun.wwid and len(lun.paths) < usual:
@@ -248,7 +251,8 @@ def lvm_on_multipath(observer: Observer, seen: _Seen) -> Answer:
 @check(
     "multipath-queueing",
     "Multipath queues requests during a controller failover",
-    "Set `no_path_retry` in /etc/multipath.conf to `queue` or the vendor's value, and run `multipathd reconfigure`",
+    "Set `no_path_retry` in /etc/multipath.conf to `queue` or the vendor's value, and run `multipathd reconfigure`. "
+    "For managed multipath set the LUN's `no-path-retry`, for NVMe the storage's `fast-io-fail-tmo`",
     short="Multipath queueing",
     headline="guests on {subject} get disk errors if all paths are down during a controller failover",
     level="warning",
@@ -285,7 +289,7 @@ def paths_apart(observer: Observer, seen: _Seen) -> Answer:
         if len(lun.paths) < 2:
             continue
         cards = [frozenset(filter(None, [path.hba])) for path in lun.paths]
-        if any(path.session for path in lun.paths):
+        if lun.subsystem or any(path.session for path in lun.paths):
             wiring = ring_cards.wiring(observer.site.nodes[node])
             links = [wiring.addresses.get(path.source, path.source) for path in lun.paths]
             cards = [wiring.cards(link) if link in wiring.links else frozenset() for link in links]

@@ -13,7 +13,7 @@ from typing import Any
 
 from pytest_pveha import __version__
 from pytest_pveha.build import build
-from pytest_pveha.clock import READ, Clock, LiveClock
+from pytest_pveha.clock import Clock, LiveClock
 from pytest_pveha.comparison.changes import updates
 from pytest_pveha.errors import (
     CantTell,
@@ -270,7 +270,7 @@ class Run:
 
     def _read_versions(self) -> dict[str, str]:
         site = self.site
-        versions = site.nodes.answering(lambda node: site.cluster.versions(self.clock.deadline(READ), node.name))
+        versions = site.versions()
         return {name: versions.get(name, "unknown") for name in site.nodes.names}
 
     def _wait_for_new_resources(self) -> None:

@@ -9,6 +9,7 @@ from types import FrameType
 
 from pytest_pveha.errors import Interrupted, StopAsked
 from pytest_pveha.judge.verdict import Verdict
+from pytest_pveha.readiness.releases import warnings_of
 from pytest_pveha.run.ending import Ending
 from pytest_pveha.run.run import Run
 from pytest_pveha.run.user_command import UserCommand
@@ -75,6 +76,8 @@ class Watching:
     def _watch(self) -> None:
         run, command = self._run, self._command
         objectives = Objectives(run.declared, UPDATE)
+        for finding in warnings_of(run.versions):
+            self._say(f"warning: {finding.text}")
         update = Update(run.observer, run.id, run.found, objectives, run.declared.levels)
         with update.watched(lambda: run.journal.lines):
             update.begins("" if command is None else command.program)

@@ -13,7 +13,7 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import CantTell, NotMet, SiteError
 from pytest_pveha.handles.guest import Guest, Guests
 from pytest_pveha.judge import downtime, write_stall
-from pytest_pveha.observe.answer import Answer, cant_tell, no, unless, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, no, unless, wrong, yes
 from pytest_pveha.observe.audits.guests import STUCK
 from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.observer import Observer
@@ -21,6 +21,7 @@ from pytest_pveha.observe.shutdowns import how_it_ended
 from pytest_pveha.observe.state.addresses import Addresses
 from pytest_pveha.observe.state.snapshot import Snapshot, take
 from pytest_pveha.readiness.again import NOT_AS_READY, RepeatedChecks
+from pytest_pveha.readiness.releases import HALF_UPGRADED, warnings_of
 from pytest_pveha.record.journal import Line, of_kind
 from pytest_pveha.record.kinds import AuditLine, Seen, UpdateLine
 from pytest_pveha.scenario.audits import LEFT_IN_GUEST
@@ -153,6 +154,8 @@ class Update:
             whole = cant_tell(f"the watch ended before the site was at rest: {whole.saw}")
         self._audit("whole", "The site is whole again", NODE_MISSING, whole)
         self._audit("running", "Each guest runs that ran before", GUEST_STOPPED, ask(self._still_run, self._observer))
+        if found := list(warnings_of(self._site.versions())):
+            self._audit("releases", "The nodes' releases fit", HALF_UPGRADED, wrong(*found))
         claims = Claims(self._observer)
         if self._probed:
             claims.claim(downtime(self._probed), at_most=self._objectives.planned)

@@ -105,6 +105,8 @@ class NodeSpec:
     boot_seconds: float = 210.0
     memory_bytes: int = 64 * GIB
     missing_tools: tuple[str, ...] = ()
+    version: str = ""
+    """Of pve-manager, if it isn't the site's."""
     bmc: BmcSpec = BmcSpec()
     watchdog: str = "softdog"
     """The driver behind /dev/watchdog, unless that is the BMC's own watchdog."""

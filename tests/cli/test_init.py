@@ -299,6 +299,7 @@ def test_somebody_answers(somebody: Somebody) -> None:
     done = typed(shell, answers, "init", f"https://{INSIDE}", *files, "--output", "asked.yml")
     assert done.returncode == 0, done.stdout + done.stderr
     assert "pveum user token add pveha@pve run --privsep 0" in done.stdout
+    assert "pveum user token add pveha@pve run --privsep 1 --expire " in done.stdout
     text = (shell.place / "asked.yml").read_text()
     assert "confirm:" not in text.partition("\n\n")[2]
     assert answers[0] not in text

@@ -266,6 +266,15 @@ def test_a_planted_defect_is_caught(name: str, here: Place) -> None:
     keep_planted(inventory, here.latest)
 
 
+@pytest.mark.slow
+def test_a_half_upgraded_cluster_is_a_warning(here: Place) -> None:
+    inventory = here.inventory({"objectives": OBJECTIVES}, nodes=[{"name": "pve3", "version": "9.4.0"}])
+    ended = pveha(here, "watch", inventory, "--for", "10 s")
+    assert ended.returncode == 0, ended.output
+    assert codes(here) >= {("warning", "half-upgraded", ""), ("warning", "release-unknown", "")}
+    assert "pveha: warning: the cluster is half upgraded" in ended.output
+
+
 def _begun(here: Place, terminal: int, *command: str) -> subprocess.Popen[bytes]:
     """Start a watch of a site on which nothing happens, in a process group of its own."""
     words = [sys.executable, "-m", "pytest_pveha", "watch", str(here.inventory()), *command]

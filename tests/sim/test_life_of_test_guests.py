@@ -34,6 +34,7 @@ TEMPLATE |= {"state": "stopped", "disk_bytes": 1 << 30}
 SITES: dict[str, dict[str, Any]] = {
     "populated": {},
     "empty": {"guests": []},
+    "9.3": {"guests": [], "version": "9.3.1"},
     "vm template": {"block": {"template": "vm:900"}, "guests": [TEMPLATE]},
     "container template": {"block": {"template": "ct:900"}, "guests": [{**TEMPLATE, "kind": "ct"}]},
 }

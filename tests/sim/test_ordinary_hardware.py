@@ -61,6 +61,33 @@ def san(name: str = "vault", **more: Any) -> dict[str, Any]:
     return {"name": name, "kind": "san", **more}
 
 
+def without_sysfs(lab: Lab) -> Lab:
+    lab.world.points.replace("file", lambda text, node, path: None if "nvme-fabrics" in path else text)
+    return lab
+
+
+@pytest.mark.parametrize("kind", ["", "nvmeof"])
+def test_paths_of_nvme_over_fabrics_are_read(kind: str) -> None:
+    lab = Lab(storages=[san(nvme=True, plugin=kind)])
+    assert {answer.verdict for answer in lab.ask("storage paths")} == {"yes"}
+    lab.world.points.replace("san_path_works", lambda works, node, path: (node.name, path.number) != ("pve2", 1))
+    lab.world.points.replace("file", lambda text, node, path: "5" if "fast_io" in path and node.nodeid == 3 else text)
+    assert lab.found("storage paths") == {
+        ("storage-path-down", "pve2", "fail"),
+        ("multipath-queueing", "pve3", "warning"),
+    }
+
+
+@pytest.mark.parametrize("storage", [san(paths=3), san(paths=3, nvme=True, plugin="nvmeof")])
+def test_a_configured_path_that_all_nodes_lack_is_missed(storage: dict[str, Any]) -> None:
+    lab = Lab(storages=[storage])
+    managed = f"wwid: other\n\talias a\n\nwwid: 36001405{1:025x}\n\talias b\n\tpaths-expected 3\n"
+    lab.world.points.replace("file", lambda text, node, path: managed if path.endswith("multipath.cfg") else text)
+    assert lab.found("storage paths") == set()
+    lab.world.points.replace("san_path_listed", lambda listed, node, path: path.number < 2)
+    assert lab.found("storage paths") == {("storage-paths-missing", node, "warning") for node in lab.world.nodes}
+
+
 @pytest.mark.parametrize("kind", ["arrayplugin", "dir", "zfspool", "lvmthin"])
 def test_a_dead_path_is_found_below_any_type_of_storage(kind: str) -> None:
     lab = Lab(storages=[san(plugin=kind)])
@@ -74,13 +101,13 @@ def test_a_dead_path_is_found_below_any_type_of_storage(kind: str) -> None:
     [[san(nvme=True)], [san(nvme=True, plugin="arrayplugin")], [san("scsi"), san(nvme=True, plugin="arrayplugin")]],
 )
 def test_paths_that_are_not_read_do_not_pass(storages: list[dict[str, Any]]) -> None:
-    lab = Lab(storages=storages)
+    lab = without_sysfs(Lab(storages=storages))
     assert "yes" not in {answer.verdict for answer in lab.ask("storage paths")}
     assert lab.found("storage paths") == {("storage-paths-unread", "vault", "warning")}
 
 
 def test_a_shared_folder_without_luns_neither_passes_nor_warns() -> None:
-    answers = Lab(storages=[san(nvme=True, plugin="dir")]).ask("storage paths")
+    answers = without_sysfs(Lab(storages=[san(nvme=True, plugin="dir")])).ask("storage paths")
     assert {answer.verdict for answer in answers} == {"not_there"}
 
 

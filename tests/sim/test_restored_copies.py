@@ -66,8 +66,8 @@ def node_of(gate: PlayingGate, name: str) -> Node:
 class Lab:
     """A VM and a container with backups. Copies go to local-lvm of pve1. The token has the documented roles."""
 
-    def __init__(self, **backup: Any) -> None:
-        self.world = small_site(guests=GUESTS, backup={"storage": "pbs1", **backup}, token_acl=ROLES)
+    def __init__(self, version: str = "9.1.9", **backup: Any) -> None:
+        self.world = small_site(guests=GUESTS, backup={"storage": "pbs1", **backup}, token_acl=ROLES, version=version)
         self.gate, self.volumes = PlayingGate(self.world), self.world.restores.volumes
         api = cast("PveApi", Api(self.world))
         terms = Restore(ids=(9000, 9009), storage="local-lvm", node="pve1")
@@ -157,9 +157,10 @@ def test_volumes_of_others_outlive_the_copy(guest: Guest, live: bool, by: str) -
 
 @pytest.mark.parametrize("dead_man", [False, True])
 @pytest.mark.parametrize("guest", [VM, CT])
-def test_only_the_disks_of_a_killed_restore_are_freed(guest: Guest, dead_man: bool) -> None:
+@pytest.mark.parametrize("version", ["9.1.9", "9.3.1"])
+def test_only_the_disks_of_a_killed_restore_are_freed(guest: Guest, dead_man: bool, version: str) -> None:
     """No configuration names them. A VM's are in the task's log; a container's have the number's first names."""
-    lab = Lab()
+    lab = Lab(version)
     fault = lab.restore(guest, 5)
     planted = {
         lab.plant("shared"),

@@ -323,3 +323,15 @@ def guest_to_and_fro(site: Site) -> None:
             site.after(60.0 * minute, lambda: balance(node), on=node)
 
     site.on("node_booted", back)
+
+
+@defect(
+    "only the last node runs Proxmox VE 9.3: a guest that migrates there can't return",
+    "the upgrade was tried on one node first",
+    caught_by="suites/readiness/test_readiness.py::test_site_is_ready[one-way-migration]",
+    verdict="inconclusive",
+    finds="one-way-migration",
+    naming=("vm:101", "pve3"),
+)
+def half_upgraded(site: Site) -> None:
+    site.replace("node_version", lambda version, node: "9.3.1" if node is site.last_node else version)

@@ -23,7 +23,7 @@ DISK = {"disk": 28635582464, "maxdisk": 270553174016}
 def version(call: Call, node: str = "") -> dict[str, Any]:
     """Return the manager's version."""
     world = call.facts.world
-    version = world.points.ask("node_version", world.spec.version, world.nodes[node]) if node else world.spec.version
+    version = world.version_of(world.nodes[node] if node else call.facts.node)
     return {"release": call.facts.release, "repoid": REPOSITORY_ID, "version": version}
 
 
@@ -222,12 +222,12 @@ def options(call: Call) -> dict[str, Any]:
     return {"allowed-tags": [], "description": "", "mac_prefix": "BC:24:11", **call.facts.view.options}
 
 
-_OBJECTS = ("ha", "crs", "migration")
+_OBJECTS = ("ha", "crs", "migration", "next-id")
 
 
 @route("PUT", "/cluster/options", ("Sys.Modify",), lock="file-datacenter_cfg")
 def set_options(call: Call) -> None:
-    """Set or delete datacenter options; ``ha``, ``crs`` and ``migration`` come as property strings."""
+    """Set or delete datacenter options; those with parts come as property strings."""
     call.only(*_OBJECTS, "max_workers", "description", "delete")
     options = call.world.pmxcfs.store.options
     for key in listed(call.params.get("delete", "")):

@@ -11,8 +11,10 @@ from typing import Any
 from pytest_pveha.sim.servers import api_backups
 from pytest_pveha.sim.servers.api_registry import ApiError, Call, route
 from pytest_pveha.sim.servers.facts import digest
+from pytest_pveha.sim.servers.luns import NQN
 from pytest_pveha.sim.servers.storage_facts import EXPORT, TYPES, called_shared, entry, mount_options, volumes
 from pytest_pveha.sim.world.model import Node
+from pytest_pveha.sim.world.sans import SanPath
 from pytest_pveha.sim.world.storages import Storage
 from pytest_pveha.sim.world.world import World
 
@@ -67,6 +69,9 @@ def _configured(world: World, storage: Storage) -> dict[str, Any]:
                 "portal": storage.spec.host,
                 "target": f"iqn.2003-01.example:{storage.name}",
             }
+        case "san" if storage.spec.plugin == "nvmeof":
+            portals = ",".join(SanPath(number).portal for number in range(storage.spec.paths))
+            known |= {"type": "nvmeof", "subsysnqn": f"{NQN}:{storage.name}", "portals": portals}
         case "san":
             known |= {"type": storage.spec.plugin} if storage.spec.plugin else {"vgname": storage.name}
         case "rbd":

@@ -112,12 +112,12 @@ class Facts:
     @property
     def release(self) -> str:
         """PVE's major and minor version."""
-        return ".".join(self.world.spec.version.split(".")[:2])
+        return ".".join(self.world.version_of(self.node).split(".")[:2])
 
     @property
     def pveversion(self) -> str:
         """The manager package's name, version and repository id."""
-        return f"pve-manager/{self.world.spec.version}/{REPOSITORY_ID}"
+        return f"pve-manager/{self.world.version_of(self.node)}/{REPOSITORY_ID}"
 
     @property
     def two_node(self) -> bool:

@@ -11,6 +11,7 @@ from pytest_pveha.sim.servers import mounts
 from pytest_pveha.sim.servers.accounts import FILES as ACCOUNTS
 from pytest_pveha.sim.servers.facts import CPUS, KERNEL, KERNEL_BUILD, Facts, digest
 from pytest_pveha.sim.servers.links import FOLDER, bonding
+from pytest_pveha.sim.servers.luns import FABRICS, fabrics
 from pytest_pveha.sim.servers.storage_facts import TYPES, configured
 from pytest_pveha.sim.world.model import Node
 from pytest_pveha.sim.world.pbs import KEY
@@ -75,6 +76,10 @@ def _written(facts: Facts, path: str) -> str | None:
         return text
     if re.fullmatch(r"/sys/class/net/[^/]+/speed", path):
         return f"{facts.world.spec.link_mbit or SPEED}\n"
+    if path.startswith(FABRICS):
+        return fabrics(facts).get(path)
+    if path == "/etc/pve/virtual-guest/used-guest-ids":
+        return "".join(f"{number}\n" for number in sorted(facts.world.used_numbers)) or None
     if path.startswith(FOLDER):
         return bonding(facts, path)
     if match := re.fullmatch(r"/(?:var/)?run/qemu-server/(\d+)\.pid", path):

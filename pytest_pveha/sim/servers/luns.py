@@ -13,6 +13,8 @@ from pytest_pveha.sim.world.files import FileTrouble
 from pytest_pveha.sim.world.sans import RECOVERY, SanPath, disk_name
 from pytest_pveha.sim.world.storages import Storage
 
+FABRICS = "/sys/class/nvme-fabrics/ctl"
+NQN = "nqn.2014-08.org.example"
 READS = "/run/pveha-reads"
 """The node's own file of this name has what the reading program was started with."""
 
@@ -75,6 +77,26 @@ def luns(facts: Facts) -> list[Lun]:
             disks = tuple(disk for disk in disks if world.points.ask("san_path_listed", True, node, disk.path))
             found.append(Lun(storage, wwid, f"dm-{at + 5}" * world.points.ask("multipathed", True, node), disks))
     return found
+
+
+def fabrics(facts: Facts) -> dict[str, str]:
+    """Return the files of the node's NVMe controllers, one for each path, connected as Proxmox VE 9.3 does."""
+    node, numbers, files = facts.node, count(), {}
+    for at, storage in enumerate(facts.world.storages):
+        if (san := storage.san) is None or not storage.spec.nvme:
+            continue
+        for path in (one for one in san.paths(node) if facts.world.points.ask("san_path_listed", True, node, one)):
+            number, own = next(numbers), f"{path.portal.rpartition('.')[0]}.{10 + node.nodeid}"
+            values = {
+                "address": f"traddr={path.portal},trsvcid=4420,src_addr={own}",
+                "state": "live" if san.works(node, path) else "connecting",
+                "subsysnqn": f"{NQN}:{storage.name}",
+                "fast_io_fail_tmo": "120",
+                "ctrl_loss_tmo": "off",
+                f"nvme{at}c{number}n1/wwid": f"eui.{at + 1:032x}",
+            }
+            files.update({f"{FABRICS}/nvme{number}/{name}": f"{text}\n" for name, text in values.items()})
+    return files
 
 
 def sessions(facts: Facts) -> list[Disk]:

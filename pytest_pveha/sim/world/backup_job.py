@@ -6,6 +6,7 @@ Source: pve-manager 9.2, PVE/VZDump.pm. The datastore doesn't get the new backup
 from __future__ import annotations
 
 from pytest_pveha.clock import SECOND
+from pytest_pveha.sim.world import identities
 from pytest_pveha.sim.world.core import Core
 from pytest_pveha.sim.world.model import Node
 from pytest_pveha.sim.world.pbs import DAY
@@ -41,6 +42,7 @@ def _back_up(world: Core, node: Node) -> None:
             return
         guest = waiting.pop(0)
         guest.lock = "backup"
+        identities.written(world, guest)
 
         def done() -> None:
             guest.lock = ""

@@ -11,6 +11,7 @@ import uuid
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
+from pytest_pveha.sim.world import identities
 from pytest_pveha.sim.world.model import Guest, Refused
 
 if TYPE_CHECKING:
@@ -30,7 +31,7 @@ def config_of(world: Core, guest: Guest) -> dict[str, str]:
         config = dict(guest.config)
     else:
         config = world.points.ask("guest_config", _from_spec(world, guest), guest)
-    return config | ({"lock": guest.lock} if guest.lock else {})
+    return identities.shown(guest, config) | ({"lock": guest.lock} if guest.lock else {})
 
 
 def digest_of(config: Mapping[str, str]) -> str:
@@ -47,6 +48,7 @@ def rewrite(world: Core, guest: Guest, changes: Mapping[str, str], delete: Itera
     if lock := config.get("lock"):
         raise Refused(f"{'VM' if guest.kind == 'vm' else 'CT'} is locked ({lock})")
     guest.config = {key: value for key, value in config.items() if key not in set(delete)} | dict(changes)
+    identities.written(world, guest)
     world.truth("config_written", {"vmid": guest.vmid})
 
 

@@ -43,6 +43,8 @@ class Core(ABC):
             self.nodes[node.name] = Node(node.name, node.nodeid, node, offset + node.clock, Watchdog(self, node.name))
         self._default_storage = spec.default_storage
         self.guests = {guest.vmid: _guest(guest) for guest in spec.guests}
+        self.used_numbers: set[int] = set()
+        """The guest numbers that nodes with 9.3 have given out."""
         self.excluded_from: dict[str, str] = {}
         """Backup job → the numbers of the guests that it leaves out, with commas."""
         self.backup_jobs: dict[str, float] = {}
@@ -118,6 +120,10 @@ class Core(ABC):
         """Return the names of the nodes that the node calls online."""
         ids = self.view_members(node)
         return frozenset(other.name for other in self.nodes.values() if other.nodeid in ids)
+
+    def version_of(self, node: Node) -> str:
+        """Return the version of the node's pve-manager."""
+        return self.points.ask("node_version", node.spec.version or self.spec.version, node)
 
     def guest_of(self, sid: str) -> Guest:
         """Return the guest with that HA service id."""

@@ -12,6 +12,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
+from pytest_pveha.sim.world import identities
 from pytest_pveha.sim.world.configs import config_of
 from pytest_pveha.sim.world.model import Guest, GuestProcess, Node, Report, Task
 
@@ -322,6 +323,7 @@ class GuestActs:
             return
         guest, node, there = move.guest, move.node, self._world.nodes[move.target]
         guest.config_node = guest.disk_node = there.name
+        identities.written(self._world, guest)
         self._replication.moved(guest, node.name, there.name)
         process = guest.processes.pop(node.name, None)
         if process is not None:

@@ -106,6 +106,8 @@ class Guest:
     """Whether its next start follows a recovery."""
     disk_node: str = ""
     """The node that has its disk, if the storage is local."""
+    identity: str = field(default="", kw_only=True)
+    """``rtime`` and ``uid``, as in its ``meta``."""
     start_failures: int = 0
     """How many of its next starts fail."""
     config: dict[str, str] | None = None

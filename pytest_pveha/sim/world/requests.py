@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from pytest_pveha.sim.world import identities
 from pytest_pveha.sim.world.guests import By
 from pytest_pveha.sim.world.model import Guest, Node, Refused, Task
 
@@ -56,6 +57,8 @@ class Requests:
             raise Refused("can't migrate to local node")
         if self._world.nodes[target].nodeid not in self._world.view_members(node):
             raise Refused(f"node '{target}' is not online")
+        if why := identities.refused_target(self._world, guest, node, self._world.nodes[target]):
+            raise Refused(why)
         if self._managed(guest):
             self._world.pmxcfs.store.commands.append(f"migrate {guest.sid} {target}")
             text = f"Requesting HA migration for {_named(guest)} to node {target}"

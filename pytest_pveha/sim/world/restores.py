@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.spec import GuestSpec
-from pytest_pveha.sim.world import restore_access
+from pytest_pveha.sim.world import identities, restore_access
 from pytest_pveha.sim.world.configs import CREATE, DISK, NETWORK, STUB, config_of, new_mac, new_uuid, with_new_mac
 from pytest_pveha.sim.world.guests import By
 from pytest_pveha.sim.world.model import Guest, Node, Refused, Task
@@ -92,6 +92,8 @@ class Restores:
         if vmid in world.guests:
             raise Refused(f"unable to restore {what} {vmid} - {what} {vmid} already exists on node "
                           f"'{world.guests[vmid].config_node}'")  # fmt: skip
+        if why := identities.refused_number(world, node, vmid):
+            raise Refused(f"unable to restore {what} {vmid} - {why}")
         snapshot = self.snapshot(archive)
         if options.get("live-restore") == "1" and self._pbs.files:
             raise Refused("live-restore is only compatible with backup images from a Proxmox Backup Server")
@@ -104,7 +106,7 @@ class Restores:
         guest = Guest(vmid, spec.name, kind, replace(spec, storage=storage), node.name)
         guest.config, guest.disk_node = dict(STUB), node.name
         guest.lock = CREATE
-        world.guests[vmid] = guest
+        identities.reserve(world, guest)
         world.truth("restore_begins", {"vmid": vmid, "node": node.name, "archive": archive})
         task = world.open_task(node, "qmrestore" if kind == "vm" else "vzrestore", str(vmid), user)
         by = ("pvedaemon", node.units["pvedaemon"].pid)

@@ -22,6 +22,8 @@ CLEANS_UP = (9, 1, 9)
 """A CRM becomes master just to drop removed services, and an LRM forgets a released lock (pve-ha-manager 5.1.2)."""
 SPELLING = (9, 1, 9)
 """The LRM's log lines without their typing errors (pve-ha-manager 5.1.2)."""
+IDENTITY = (9, 2, 33)
+"""Guests get a ``uid``, and ``next-id`` can be enforced: the features of 9.3."""
 MESSAGE = (8, 4)
 """Errors say their text in the body too (libpve-http-server-perl 5.2.0); before, in the reason phrase alone."""
 

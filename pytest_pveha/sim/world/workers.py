@@ -13,7 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.sim.world import versions
+from pytest_pveha.sim.world import identities, versions
 from pytest_pveha.sim.world.model import Facts, Node
 from pytest_pveha.sim.world.service import MAX_RESTART, MOVING
 
@@ -182,6 +182,10 @@ class Workers:
                 self._say(f"service {task.sid} not moved (migration error)", worker)
             self._ended(task, 0 if good else 1)
 
+        if why := identities.refused_target(self._world, guest, self._node, self._world.nodes[task.target]):
+            self._say(why, worker)
+            self._world.on(self._node, 0.1, lambda: ended(False), f"{guest.sid} cannot move")
+            return
         self._world.guest_acts.migrate(guest, self._node, task.target, _USER, ended, (_IDENT, worker))
 
     def _ended(self, task: _Task, code: int) -> None:

@@ -12,6 +12,7 @@ from pytest_pveha.sim.servers import generated_files
 from pytest_pveha.sim.servers.accounts import GROUPS
 from pytest_pveha.sim.servers.commands.registry import command, option, options
 from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.luns import fabrics
 from pytest_pveha.sim.servers.shell import Invocation, Result
 from pytest_pveha.sim.world.files import IS_FOLDER, NO_SUCH, FileTrouble, NodeFiles
 from pytest_pveha.sim.world.model import Entry
@@ -344,7 +345,7 @@ def _test(call: Invocation) -> Result:
 def _below(facts: Facts, folder: str) -> list[str]:
     """The files below a folder, however deep, without what symbolic links lead to."""
     files = _files(facts)
-    paths = [path for path in generated_files.guest_files(facts) if path.startswith(f"{folder}/")]
+    paths = [path for path in (*generated_files.guest_files(facts), *fabrics(facts)) if path.startswith(f"{folder}/")]
     for name in {*files.names(folder), *generated_files.names(facts, folder)}:
         path = f"{folder}/{name}"
         paths += _below(facts, path) if _is_folder(facts, path) else [path]

@@ -13,6 +13,7 @@ from pytest_pveha.sim.servers.facts import Facts
 from pytest_pveha.sim.servers.shell import Invocation, Result
 from pytest_pveha.sim.servers.storage_facts import configured, volume
 from pytest_pveha.sim.spec import GuestSpec
+from pytest_pveha.sim.world import identities
 from pytest_pveha.sim.world.configs import CREATE, DISK, NETWORK, config_of, new_mac, new_uuid, with_new_mac
 from pytest_pveha.sim.world.model import Guest
 
@@ -87,6 +88,7 @@ def _vzdump(call: Invocation) -> Result:
         return Result(255, err=f"could not activate storage '{storage}'\n")
     if guest.lock:
         return Result(255, err=f"ERROR: Backup of VM {guest.vmid} failed - VM is locked ({guest.lock})\njob errors\n")
+    identities.written(world, guest)
     config, began, guest.lock = config_of(world, guest), int(call.facts.now), "backup"
 
     def saved() -> None:
@@ -109,9 +111,11 @@ def _stub(facts: Facts, spec: GuestSpec, lock: str) -> Guest | Result:
         return Result(255, err="cluster not ready - no quorum?\n")
     if other := world.guests.get(spec.vmid):
         return Result(255, err=f"unable to create {what} - {what} already exists on node '{other.config_node}'\n")
+    if why := identities.refused_number(world, facts.node, spec.vmid):
+        return Result(255, err=f"unable to create {what} - {why}\n")
     empty = replace(spec, disk_bytes=0, probes=0, onboot=False)
     guest = Guest(spec.vmid, spec.name, spec.kind, empty, spec.node, config={}, lock=lock, created=True)
-    world.guests[spec.vmid] = guest
+    identities.reserve(world, guest)
     world.truth("guest_created", {"vmid": spec.vmid, "node": spec.node})
     return guest
 

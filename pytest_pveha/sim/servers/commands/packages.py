@@ -28,10 +28,11 @@ _OLDER: dict[tuple[int, ...], dict[str, str]] = {
 def _dpkg_query(call: Invocation) -> Result:
     form = option(call.args, "-f", "--showformat") or "${Package}\t${Version}\n"
     names = [arg for at, arg in enumerate(call.args) if not arg.startswith("-") and call.args[at - 1] not in ("-f",)]
+    version = call.facts.world.version_of(call.facts.node)
     versions = {
         **_PACKAGES,
-        **_OLDER.get(parsed(call.facts.world.spec.version)[:2], {}),
-        "pve-manager": call.facts.world.spec.version,
+        **_OLDER.get(parsed(version)[:2], {}),
+        "pve-manager": version,
     }
     out, err = "", ""
     for name in names:

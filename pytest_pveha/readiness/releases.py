@@ -1,0 +1,98 @@
+"""Checks of what depends on the nodes' releases: a half-done upgrade to 9.3, its guest numbers, a newer release."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from pytest_pveha.handles import next_id
+from pytest_pveha.handles.site import Site
+from pytest_pveha.observe.answer import Answer, cant_tell, not_there, unless, yes
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.readiness.check import check
+from pytest_pveha.terms.finding import Finding, define
+from pytest_pveha.terms.identity import SINCE, keeps_identity, numbers, one_way
+
+NEWEST = "9.3"
+"""The newest release whose sources we have read."""
+
+HALF_UPGRADED = define(
+    "half-upgraded",
+    "the cluster is half upgraded: guests on {newer} may be refused a migration to {older}",
+    f"Upgrade {{older}} to pve-manager {SINCE} or newer. Until then, migrate guests only to upgraded nodes",
+    "warning",
+)
+OUTSIDE = define(
+    "ids-outside-next-id",
+    "Proxmox VE may refuse the numbers of {key}, because next-id enforces {first} to {last}",
+    "Move {key} into that range",
+    "warning",
+)
+
+
+def warnings_of(versions: Mapping[str, str]) -> Iterator[Finding]:
+    """Yield the warnings about nodes with these versions of pve-manager."""
+    known = {name: version for name, version in versions.items() if numbers(version)}
+    if numbers(newest := max(known.values(), key=numbers, default=""))[:2] > numbers(NEWEST):
+        yield releases.code(version=newest, known=NEWEST)
+    newer = sorted(name for name, version in known.items() if keeps_identity(version))
+    if newer and (older := sorted(known.keys() - newer)):
+        yield HALF_UPGRADED(newer=newer, older=older)
+
+
+@check(
+    "releases",
+    "We know the nodes' releases, and they fit each other and our guest numbers",
+    "Look for a newer pytest-pveha; the tests run all the same",
+    short="Known releases",
+    headline="Proxmox VE {version} is newer than {known}, the newest release that we know",
+    level="warning",
+    code="release-unknown",
+    about="nodes",
+)
+def releases(observer: Observer) -> Answer:
+    site = observer.site
+    if not site.cluster.proxmox:
+        return not_there()
+    versions = site.versions()
+    refused = _refused_ids(site) if any(map(keeps_identity, versions.values())) else ()
+    return unless([*warnings_of(versions), *refused], _all_told(site, versions))
+
+
+@check(
+    "one-way-migration",
+    "The nodes' releases let HA guests migrate there and back",
+    f"Upgrade every node to pve-manager {SINCE} or newer, and test then",
+    short="Migration between releases",
+    headline="{subject} may not return unchanged from {nodes}, because the cluster is half upgraded",
+    level="unknown",
+    blocks=True,
+    after="migration",
+)
+def both_ways(observer: Observer) -> Answer:
+    """HA still recovers such a guest, so the site doesn't fail. But a test could strand it on a newer node, or let an
+    older one drop its identity."""
+    site = observer.site
+    if not site.cluster.proxmox:
+        return not_there()
+    versions, found = site.versions(), []
+    if len(set(versions.values())) > 1:
+        rules = site.cluster.ha_rules()
+        may = rules.candidates()
+        for sid, home in site.cluster.manager().homes(sorted(rules.recovered())).items():
+            if across := sorted(node for node in may.get(sid, versions) if one_way(versions, home, node)):
+                found.append(both_ways.code(sid, nodes=across))
+    return unless(found, _all_told(site, versions))
+
+
+def _all_told(site: Site, versions: Mapping[str, str]) -> Answer:
+    if silent := [name for name in site.nodes.names if not versions.get(name)]:
+        return cant_tell(f"the version of {', '.join(silent)} is unknown")
+    return yes(f"pve-manager {', '.join(sorted(set(versions.values())))}")
+
+
+def _refused_ids(site: Site) -> Iterator[Finding]:
+    allowed = next_id.policy(site.cluster).numbers
+    restore = site.backups.block.restore if site.backups else None
+    for key, block in (("test_guests.ids", site.test_guests), ("backup.restore.ids", restore)):
+        if block is not None and not all(number in allowed for number in block.ids):
+            yield OUTSIDE(key=key, first=allowed.start, last=allowed.stop - 1)

@@ -1,0 +1,44 @@
+"""The identity that guests have since Proxmox VE 9.3: ``uid`` and ``rtime`` in their setting ``meta``.
+
+A node adds it when it first writes a configuration, as after a migration. It refuses to migrate such a VM, or any
+container, to an older node, whose next write would drop ``meta``. Sources, all of 9.3: pve-guest-common,
+GuestIdentity.pm; pve-ha-manager, Resources/PVEVM.pm and PVECT.pm, assert_migration_target.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+SINCE = "9.2.33"
+"""The first pve-manager that keeps identities."""
+
+
+def numbers(version: str) -> tuple[int, ...]:
+    """Return a version's numbers, for comparisons; none if it is unknown."""
+    return tuple(map(int, re.findall(r"\d+", version)))
+
+
+def keeps_identity(version: str) -> bool:
+    return numbers(version) >= numbers(SINCE)
+
+
+def one_way(versions: Mapping[str, str], home: str, node: str) -> bool:
+    """Return whether just one of two nodes keeps identities, so that guests can't migrate there and back.
+
+    Args:
+        versions: each node's pve-manager, if it is known.
+    """
+    return len({keeps_identity(versions[name]) for name in (home, node) if numbers(versions.get(name, ""))}) > 1
+
+
+def identity(meta: str) -> tuple[str, float]:
+    """Return the uid, or an empty one; and the epoch seconds at which the guest got it, infinite if unknown."""
+    parts = dict(part.partition("=")[::2] for part in meta.split(","))
+    return parts.get("uid", ""), int(parts["rtime"]) / 1000 if parts.get("rtime", "").isdecimal() else float("inf")
+
+
+def without_identity(settings: Mapping[str, str]) -> dict[str, str]:
+    """Return a guest's settings as they were before it got its identity."""
+    meta = ",".join(part for part in settings.get("meta", "").split(",") if not part.startswith(("uid=", "rtime=")))
+    return {key: meta if key == "meta" else value for key, value in settings.items() if meta or key != "meta"}
