@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 
 from pytest_pveha.errors import PvehaError
+from pytest_pveha.faults.guest import GuestMoved
 from pytest_pveha.history import History
 from pytest_pveha.inventory import InventoryFile, production_refusal
 from pytest_pveha.planning.preview import only_plans, studied
@@ -74,7 +75,11 @@ class StagedTests:
                 self._trouble = error
         tests = [test for test in tests if test not in gone]
         restored = {test.params.get("guest") for test in tests if test.declared and "restore" in test.declared.families}
-        self.staging = replace(self.staging, to_back_up=inventory.own_ids.intersection(restored))
+        moved = {
+            test.params.get("guest") for test in tests if test.declared and GuestMoved.kind in test.declared.breaks
+        }
+        ours = inventory.own_ids.intersection
+        self.staging = replace(self.staging, to_back_up=ours(restored), to_move=ours(moved))
         return tests, gone
 
     @property

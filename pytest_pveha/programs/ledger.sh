@@ -5,15 +5,15 @@ dir=$folder/$tag
 here() {
   said=$(cat /proc/1/stat); said=${said##*) }; set -- $said
   inc=$(cat /proc/sys/kernel/random/boot_id):${20}
-  read -r up rest < /proc/uptime
 }
+now() { read -r up rest < /proc/uptime; }
 size() { if [ -e "$dir/ledger" ]; then wc -c < "$dir/ledger"; else echo 0; fi; }
-lease() { here; echo $((${up%.*} + $1)) > "$dir/lease.new" && mv "$dir/lease.new" "$dir/lease"; }
+lease() { now; echo $((${up%.*} + $1)) > "$dir/lease.new" && mv "$dir/lease.new" "$dir/lease"; }
 writing() {
   [ -e "$dir/writer" ] && read -r pid of < "$dir/writer" && [ "$of" = "$inc" ] && kill -0 "$pid" 2>/dev/null
 }
 clean() { LC_ALL=C tr -c '\012\040-\176' '?'; }
-told() { here; echo "$inc $up $(($(size)))" "$@"; }
+told() { now; echo "$inc $up $(($(size)))" "$@"; }
 here
 case $verb in
 start)

@@ -5,7 +5,7 @@ Sources: qm(1), pct(1), pvesr(1), vzdump(1), and the REST schemas of 8.4 and 9.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 
 from pytest_pveha.errors import CantTell, NotMet, ProtocolError, SiteError
@@ -31,10 +31,13 @@ LOCK_WAIT = 4
 """Minutes for which our backup waits for another one on its node; less than ``patience``."""
 
 
-def create(observer: Observer, guests: Sequence[OwnGuest], run_id: str) -> None:
+def create(observer: Observer, guests: Sequence[OwnGuest], run_id: str, to_move: Collection[str] = ()) -> None:
     """Create the guests, and return when each is replicated, responds, and is started under HA.
 
-    The guests and the run's id must be on disk before.
+    The guests and the run's id must be on disk before. Each guest prefers its node, so that HA fails it back.
+
+    Args:
+        to_move: those that tests will move. With HA groups they prefer no node, because HA would undo the move.
 
     Raises:
         PreflightRefused: that failed. What was made so far stays for ``remove``.
@@ -51,7 +54,10 @@ def create(observer: Observer, guests: Sequence[OwnGuest], run_id: str) -> None:
         if replicated := [batch for batch in batches if batch.guest.replicas]:
             _replicate(observer, replicated)
         by_rule = site.cluster.ha_rules().groups is None
-        run_all(observer, "the test guests are started", {one: _starting(one, by_rule=by_rule) for one in batches})
+        starts = {
+            one: _starting(one, by_rule=by_rule, fails_back=by_rule or one.guest.sid not in to_move) for one in batches
+        }
+        run_all(observer, "the test guests are started", starts)
         ready = each_of(guests, _ready, "the test guests respond under HA")
         wait_until(ready, BOOTS if guests[0].template else progress.STALLED, observer, every=2.0)
 
@@ -181,21 +187,22 @@ def _replicate(observer: Observer, batches: Sequence[Batch]) -> None:
     wait_until(Condition(goal, replicated, progress=sending), patience(guests), observer, every=2.0)
 
 
-def _starting(batch: Batch, *, by_rule: bool) -> list[Command]:
+def _starting(batch: Batch, *, by_rule: bool, fails_back: bool) -> list[Command]:
     """We start the guest before HA has it, because with ``ha-rebalance-on-start`` HA would choose another node."""
     guest, comment = batch.guest, {"comment": batch.guest.mark(batch.run_id)}
 
     def adding(what: str, **options: str) -> Command:
         return "pvesh", "create", f"/cluster/ha/{what}", *flags(options | comment)
 
-    start, nodes = (guest.tool, "start", guest.number), ",".join(guest.only_on)
+    ranked = {node: node for node in guest.only_on} | ({guest.node: f"{guest.node}:1"} if fails_back else {})
+    start, nodes, strict = (guest.tool, "start", guest.number), ",".join(ranked.values()), "1" if guest.only_on else "0"
     resource = adding("resources", sid=guest.sid, state="started")
     if not nodes:
         return [start, resource]
     if by_rule:
-        rule = adding("rules", rule=guest.name, type="node-affinity", resources=guest.sid, nodes=nodes, strict="1")
+        rule = adding("rules", rule=guest.name, type="node-affinity", resources=guest.sid, nodes=nodes, strict=strict)
         return [start, resource, rule]
-    group = adding("groups", group=guest.name, nodes=nodes, restricted="1")
+    group = adding("groups", group=guest.name, nodes=nodes, restricted=strict)
     return [start, group, (*resource, f"--group={guest.name}")]
 
 

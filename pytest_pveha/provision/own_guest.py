@@ -54,7 +54,7 @@ class OwnGuest:
     schedule: str = ""
     """Of its replication jobs."""
     only_on: tuple[str, ...] = ()
-    """The nodes that have its storage, if others don't. A strict HA rule or group with its name keeps it there."""
+    """The nodes that have its storage, if others don't. The HA rule or group with its name keeps it there."""
     bridge: str = ""
     vlan: int = 0
     gateway: str = ""

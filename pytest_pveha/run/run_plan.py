@@ -17,6 +17,8 @@ class Staging:
     guests: tuple[OwnGuest, ...] = ()
     to_back_up: frozenset[str] = frozenset()
     """Those of them that a test restores."""
+    to_move: frozenset[str] = frozenset()
+    """Those that a test moves."""
     emptied: tuple[Evacuation, ...] = ()
     """Each time that a node is emptied, in order."""
 

@@ -73,7 +73,7 @@ class Stage:
                 self._keep(Staged(guests))
                 observer.tell("", f"creating test guests: {', '.join(guest.sid for guest in guests)}")
                 try:
-                    create(observer, guests, self._run)
+                    create(observer, guests, self._run, self._staging.to_move)
                     for guest in (guest for guest in guests if guest.sid in self._staging.to_back_up):
                         assert self._inventory.model.backup is not None
                         back_up(observer, guest, self._inventory.model.backup.storage, self._run)

@@ -15,6 +15,7 @@ from pytest_pveha.faults.backup_restore import chosen, planned
 from pytest_pveha.handles.canary import Canary, parse
 from pytest_pveha.handles.guest import Guest
 from pytest_pveha.handles.guest_devices import hardware
+from pytest_pveha.handles.ha_homes import keepable
 from pytest_pveha.observe.condition import wait_until
 from pytest_pveha.observe.copies import answers_inside, restored
 from pytest_pveha.planning.token_roles import RESTORES, RUNS
@@ -72,7 +73,7 @@ def test_guests_are_canaries_that_fail_over_and_leave_nothing(name: str) -> None
     played.gate.kill("pve1")
     played.gate.until(lambda: all(world.guest_of(guest.sid).answering for guest in guests))
     played.gate.revive("pve1")
-    played.gate.play(60)
+    played.gate.play(300)
     back_up(played.observer, guests[0], "pbs1", RUN)
     assert (world.pbs.snapshots[-1].vmid, len(world.pbs.snapshots[-1].saved)) == (9100, 1)
 
@@ -104,6 +105,21 @@ def test_guest_is_kept_on_the_nodes_that_have_its_storage(version: str) -> None:
     create(played.observer, [guest], RUN)
     assert played.site.cluster.ha_rules().candidates() == {guest.sid: {"pve1", "pve3"}}
     assert remove(played.observer, [guest], RUN) == []
+    assert played.contents() == before
+
+
+@pytest.mark.parametrize("version", ["8.4.1", "9.1.9"])
+def test_guest_fails_back_and_can_be_moved_if_a_test_needs_that(version: str) -> None:
+    played = site("empty", storages=[], version=version)
+    before, (first, second), nodes = played.contents(), played.lay_out("pve1", "pve2"), played.site.nodes.names
+    create(played.observer, [first, second], RUN, to_move=[second.sid])
+    assert keepable(played.site.cluster.ha_rules(), nodes, second.sid) == {*nodes}
+    played.gate.kill("pve1")
+    played.gate.until(lambda: played.world.guest_of(first.sid).answering)
+    played.gate.revive("pve1")
+    played.gate.play(300)
+    assert list(played.world.guest_of(first.sid).processes) == ["pve1"]
+    assert remove(played.observer, [first, second], RUN) == []
     assert played.contents() == before
 
 
