@@ -16,7 +16,7 @@ from tests.sim.api_kit import observer_of
 from tests.sim.ha_kit import Site
 
 
-@pytest.mark.parametrize("seed", in_turn(range(1, 301), lambda seed: seed <= 7))
+@pytest.mark.parametrize("seed", in_turn(range(1, 301), lambda seed: seed in (1, 2, 3, 4, 5, 145, 177)))
 def test_guests_end_where_the_model_says(seed: int) -> None:
     """Each HA guest restarts on one of the expected nodes. Only one that its rules leave no node stays down."""
     spec = simulator_spec(load(Path("site.yml"), json.dumps(draw(seed).inventory()).encode()).model)

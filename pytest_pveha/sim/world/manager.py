@@ -78,7 +78,11 @@ class Manager:
         """Count what each online node carries."""
         world = self.world
         nodes = {name: Size(NODE_CPUS, world.nodes[name].spec.memory_bytes) for name in self.watch.all_online()}
-        sizes = {guest.sid: Size(guest.spec.cpus, guest.spec.memory_bytes) for guest in world.guests.values()}
+        # our containers have no CPU limit, so each counts with all processors of its node
+        sizes = {
+            guest.sid: Size(guest.spec.cpus if guest.kind == "vm" else NODE_CPUS, guest.spec.memory_bytes)
+            for guest in world.guests.values()
+        }
         static = world.pmxcfs.store.options.get("crs", {}).get("ha") == "static"
         self.load = Load(nodes, sizes, static)
         for sid, service in self.services.items():

@@ -74,7 +74,8 @@ class Load:
             carried = self.carried[node] | ({sid} if node == target else set())
             cpu.append(sum(self.sizes[other].cpus for other in carried) / size.cpus)
             memory.append(sum(self.sizes[other].memory for other in carried) / size.memory)
-        return _mean(cpu), max(cpu), _mean(memory), max(memory)
+        # Proxmox adds 1, so that small differences between nearly idle nodes count little
+        return tuple(1 + use for use in (_mean(cpu), max(cpu), _mean(memory), max(memory)))
 
 
 def _mean(values: list[float]) -> float:
