@@ -63,7 +63,7 @@ class Pace:
     migrations: Mapping[str, float] = field(default_factory=dict)
     """Node → the migration of all its HA guests; guest → its own. Only those that take long."""
     restores: Mapping[str, float] = field(default_factory=dict, kw_only=True)
-    """Guest or tier → how much longer its restore takes than the marks assume."""
+    """Guest or tier → how much longer its restore takes than the marks assume; negative for a small one."""
     policy: str = "conditional"
     """HA's shutdown policy."""
     replicating: frozenset[str] = frozenset()
@@ -139,7 +139,7 @@ def read_pace(site: Site, own: Sequence[OwnGuest] = ()) -> Pace:
     with one_pass(site.clock):
         pace = Pace(site.nodes.each(lambda node: read_boot_time(node, site.clock).estimate))
         with suppress(SiteError):
-            pace = replace(pace, restores=_restores(site))
+            pace = replace(pace, restores=_restores(site) | {guest.sid: _longer(guest.size) for guest in own})
         with suppress(SiteError):
             if site.cluster.proxmox:
                 pace = replace(_with_migrations(pace, site), policy=site.cluster.ha_options()["shutdown_policy"])
@@ -159,9 +159,13 @@ def _restores(site: Site) -> dict[str, float]:
         with suppress(SiteError):
             for backup in site.storages.backups_on(storage, site.nodes.names, list(left)):
                 if (tier := left.pop(backup.sid, None)) is not None:
-                    longer[backup.sid] = max(0.0, backup.size / (PAYLOAD * ASSUMED) - MARKED_RESTORE)
-                    longer[tier] = longer.get(tier, 0.0) + longer[backup.sid]
+                    longer[backup.sid] = _longer(backup.size)
+                    longer[tier] = longer.get(tier, 0.0) + max(0.0, longer[backup.sid])
     return longer
+
+
+def _longer(size: int) -> float:
+    return size / (PAYLOAD * ASSUMED) - MARKED_RESTORE
 
 
 def _replicating(site: Site) -> frozenset[str]:

@@ -326,6 +326,8 @@ def verified(guest: Guest) -> Check:
         volume, state = newest[guest.sid].volume, newest[guest.sid].verification
         if state == "ok":
             return yes(f"{volume}: ok")
+        if state != "failed" and guest.content_file:
+            return Answer("not_there", "the run has just made this backup, and compares its content itself")
         return wrong((DAMAGED if state == "failed" else UNVERIFIED)(guest.sid, volume))
 
     return Check.of(UNVERIFIED, "Backup verified", "The newest backup was verified", ask)
