@@ -12,7 +12,7 @@ from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from pytest_pveha.errors import CantTell, HealFailed, NotMet, SiteError
-from pytest_pveha.handles.cluster import GuestRow, Manager, RecentTask, Rules
+from pytest_pveha.handles.cluster import FRESH, GuestRow, Manager, RecentTask, Rules
 from pytest_pveha.handles.guest_devices import hardware
 from pytest_pveha.handles.replication import Job
 from pytest_pveha.handles.restored_guests import UNUSED
@@ -80,6 +80,15 @@ class _Look:
     jobs: Sequence[Job]
     tasks: Sequence[RecentTask]
     """Those that still run."""
+
+    @property
+    def masterless(self) -> bool:
+        """Whether the CRM master is silent, by its own node's clock, as after a reset of all nodes.
+
+        Before pve-ha-manager 5.1.2, no CRM takes over once the last resource is deleted, so its service would stay.
+        """
+        lrm = self.manager.lrms.get(self.manager.master)
+        return lrm is not None and lrm.timestamp - self.manager.timestamp > FRESH
 
     @classmethod
     def at(cls, site: Site) -> _Look:
@@ -175,6 +184,8 @@ class _Removal:
             return no(f"{row.sid} has just left {row.node}")
         if row.sid != guest.sid or not (guest.is_marked(settings, self._run_id) or self._is_our_stub(guest, settings)):
             return yes(f"{row.sid} is not ours")
+        if guest.sid in look.ha.resources and guest.sid in look.manager.services and look.masterless:
+            return no(f"{guest.sid} waits for a new CRM master")
         return (
             self._out_of_ha(guest, row.node, look, ours=True)
             or self._busy(guest, row.node, settings, look)

@@ -123,6 +123,18 @@ def test_guest_fails_back_and_can_be_moved_if_a_test_needs_that(version: str) ->
     assert played.contents() == before
 
 
+def test_last_ha_guest_is_removed_right_after_a_reset_of_version_8() -> None:
+    played = site("empty", storages=[], version="8.4.1")
+    before, guests = played.contents(), created(played, "pve1")
+    for act in (played.gate.kill, played.gate.revive):
+        for node in played.site.nodes.names:
+            act(node)
+        played.gate.play(40)
+    assert played.site.cluster.manager().silence > 60
+    assert remove(played.observer, guests, RUN) == []
+    assert played.contents() == before
+
+
 def interrupted_at(step: int, name: str, *, reset: bool) -> bool:
     """Kill the run after so many requests to the nodes, and remove its guest. Return False if it had ended before."""
     played = site(name)
