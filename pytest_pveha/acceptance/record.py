@@ -157,7 +157,7 @@ def _classics(tests: Standing, fresh: Sequence[Result], stale: Mapping[Result, s
                 "shown": shown,
                 "note": note,
                 "claim": taken.claim,
-                "test_guests": any(one.run.spared for one in measured or sources),
+                "test_guests": any(one.on_test_guests for one in measured or sources),
                 **(decisive[0].run.stamp() if decisive else {"run": None, "at": None}),
             }
         )
@@ -182,7 +182,7 @@ def _row(result: Result) -> dict[str, Any]:
         "code": cause["code"] if cause else "",
         "caveat": caveat(result.test),
         "targets": sorted(result.targets),
-        "test_guests": result.run.spared and bool(result.targets),
+        "test_guests": result.on_test_guests,
         **result.run.stamp(),
     }
 

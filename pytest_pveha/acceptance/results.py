@@ -41,6 +41,11 @@ class Result:
     def targets(self) -> set[str]:
         return set(self.run.targets.get(self.test["id"], ()))
 
+    @property
+    def on_test_guests(self) -> bool:
+        """Whether test guests stood in for production. The restore of a production guest needs none."""
+        return self.run.spared and bool(self.targets) and self.targets.isdisjoint(self.run.production)
+
     def timed(self, verdict: str) -> set[str]:
         """Return the guests whose downtime has this verdict."""
         claims = self.test["claims"]

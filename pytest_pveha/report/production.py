@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from pytest_pveha.judge.outages import TIMES_AWAY
 from pytest_pveha.report import words
 from pytest_pveha.terms.durations import length
 
@@ -20,7 +21,10 @@ def sentence(verdict: Row) -> str:
     unsure = sum(not row["complete"] and not row["crashes"] for row in stops)
     count = f"{crashed} of {len(stops)} production guests crashed"
     count += f"; of {unsure} more we can't tell." if unsure else "."
-    if production["mode"] != "spare":
+    measured = {
+        claim["subject"] for test in verdict["tests"] for claim in test["claims"] if claim["measure"] in TIMES_AWAY
+    }
+    if production["mode"] != "spare" or measured.isdisjoint(production["test_guests"]):
         return count * bool(stops)
     forecast = ", so production's RTO is a forecast" * bool(production["forecast"])
     return f"Failovers were measured with test guests{forecast}. {count * bool(stops)}".strip()
