@@ -27,6 +27,7 @@ _OPTIONS: Mapping[str, Mapping[str, str]] = {
 }
 """What these agents usually need (their manual pages, fence-agents 4.12.1)."""
 
+_OWN_CERTIFICATE = "fence_pve accepts Proxmox's own certificate only with the option ssl_insecure set to 1"
 _LOGIN = {"user": "NAME", "password": "REFERENCE"}
 
 Blocks = dict[str, dict[str, Any]]
@@ -61,6 +62,8 @@ def _list_choices(draft: Draft, name: str, machine: Machine) -> None:
         choices += [{"pdu": {"off": ["COMMAND"], "on": ["COMMAND"]}}, {"operator": {"who": "NAME"}}]
     for choice in choices:
         draft.note("nodes", name, line=f"  {in_line(choice)[1:-1]}")
+    if "fence_pve" in agents:
+        draft.note("nodes", name, line=_OWN_CERTIFICATE)
 
 
 def _asked(machines: Mapping[str, Machine], person: Person) -> Blocks | None:
@@ -108,6 +111,8 @@ def _agent(machines: Mapping[str, Machine], person: Person) -> Blocks:
         login = {"user": user, "password": person.secret("fence-password", "That user's password")}
     elif agent.endswith("_snmp"):
         login = {"secrets": {"community": person.secret("fence-community", "SNMP community that may switch")}}
+    if agent == "fence_pve":
+        person.say(f"{_OWN_CERTIFICATE}.")
     usual = " ".join(f"{name}={value}" for name, value in _OPTIONS.get(agent, {}).items())
     words = shlex.split(person.ask(f"Other options as NAME=VALUE; `man {agent}` lists them", usual))
     options = {name: value for name, _, value in (word.partition("=") for word in words)}
