@@ -370,7 +370,7 @@ def chosen(observer: Observer, guest: Guest) -> Choice:
         if (number := _vacant(observer, site.backups, terms, node)) is None:
             first, last = terms.ids
             hint = next_id.policy(site.cluster).hint
-            raise refusal(NO_FREE_ID, f"no number from {first} to {last} is free{hint}; widen backup.restore.ids")
+            raise refusal(NO_FREE_ID, f"no number from {first} to {last}{hint} is free; widen backup.restore.ids")
         copy = str(GuestId(GuestId.of(guest.sid).kind, str(number)))
         contents = _contents(observer, backups, backup, copy, node)
         if contents.is_of_another(site.copies.settings(guest.sid, before.node) or {}):

@@ -9,6 +9,7 @@ import pytest
 import whole_run
 from whole_run import ROOT, Place
 
+from pytest_pveha.report.production import sentence
 from tests.spared_site import SPARE, crashes, mixed
 
 POWER_LOSS = ROOT / "suites" / "nodes" / "test_power_loss.py"
@@ -61,6 +62,8 @@ def test_each_kind_of_guest_is_spared_as_planned_and_all_ends_as_found(here: Pla
     stop, start = (one["at"] for one in outcome.truth if one.get("vmid") == 113 and "guest_process" in one["kind"])
     assert off["low"] <= (start - stop) / 1e9 <= off["high"]
     assert "0 of 10 production guests crashed." in outcome.output
+    assert "Failovers were measured with test guests" in outcome.output
+    assert sentence(outcome.verdict | {"tests": []}) == "0 of 10 production guests crashed."
 
 
 def test_the_default_night_empties_each_node_once_and_names_what_it_leaves_out(here: Place) -> None:

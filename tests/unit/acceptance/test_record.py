@@ -5,11 +5,13 @@ from __future__ import annotations
 import shutil
 from collections.abc import Callable
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from pytest_pveha.acceptance.document import TEST_GUESTS, document
+from pytest_pveha.acceptance.results import Result
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Code
 from tests.unit.acceptance.conftest import OTHERS, POWER, Lab
@@ -84,6 +86,12 @@ def test_page_one_says_that_test_guests_were_measured(lab: Lab) -> None:
     assert (page.verdict, page.notes[0]) == (ACCEPTED, TEST_GUESTS)
     lab.run()
     assert TEST_GUESTS not in document(lab.record(), grouped=True).notes
+
+
+def test_a_fault_of_a_production_guest_is_not_credited_to_test_guests() -> None:
+    targets = {"restore": ["vm:101"], "own restore": ["vm:9100"], "power cut": ["pve1"]}
+    run: Any = SimpleNamespace(spared=True, production={"vm:101"}, targets=targets)
+    assert [Result(run, {"id": name}).on_test_guests for name in targets] == [False, True, True]
 
 
 @pytest.mark.parametrize(("every", "verdict"), [("31 days", "stale"), ("32 days", "accepted")])
