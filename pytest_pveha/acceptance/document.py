@@ -195,7 +195,10 @@ def _exceptions(record: Row, grouped: bool) -> Iterator[Table]:
         [
             [
                 row["at"][:16].replace("T", " "),
-                _lines(row["headline"], f"during the tests of run {row['during_run']}" * bool(row["during_run"])),
+                _lines(
+                    row["headline"].rstrip("."),
+                    f"during the tests of run {row['during_run']}" * bool(row["during_run"]),
+                ),
                 ", ".join(row["rto_missed"]),
                 row["folder"],
             ]
