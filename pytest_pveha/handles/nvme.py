@@ -39,7 +39,7 @@ class Controller:
 
 
 def controllers(listed: str) -> Iterator[Controller]:
-    """Yield the controllers in the output of ``FILES``, without those that vanished while it ran."""
+    """Yield the controllers in the output of ``FILES``. Skip any whose files are incomplete."""
     folders: dict[str, dict[str, str]] = {}
     for name, file, text in _LINE.findall(listed):
         folders.setdefault(name, {})[file] = text.strip()

@@ -1,4 +1,4 @@
-"""Checks of what depends on the nodes' releases: a half-done upgrade to 9.3, its guest numbers, a newer release."""
+"""Check for a half upgraded cluster, VMIDs that next-id may refuse, and releases that we don't know."""
 
 from __future__ import annotations
 

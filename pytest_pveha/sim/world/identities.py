@@ -18,7 +18,7 @@ def _kept_by(world: Core, node: Node) -> bool:
 
 
 def written(world: Core, guest: Guest) -> None:
-    """Note that the guest's node wrote its configuration: a newer one adds an identity, an older one drops it."""
+    """Update the guest's identity after a configuration write: 9.3 adds it, and older releases drop it."""
     if not _kept_by(world, world.nodes[guest.config_node]):
         guest.identity = ""
     elif not guest.identity:
