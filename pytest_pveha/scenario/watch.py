@@ -383,7 +383,7 @@ class Watch:
             with self.fast():
                 if outermost:  # else the probes have been fast for long
                     self.take_baseline()
-                    longer = self.time_enough_answers()
+                    longer = self.ledger.catch_up() | self.time_enough_answers()
                     self._broken = True
                 if self._times.broken_at is None:
                     self._times.broken_at = self._observer.site.clock.now().mono

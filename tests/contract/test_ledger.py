@@ -209,6 +209,17 @@ class Bench:
         return facts
 
 
+def test_a_fault_waits_for_the_first_close_reading(here: Here, folder: Path) -> None:
+    """On a real cluster a reading took 3 s, and the fault came before one that was fresh enough."""
+    bench = Bench(here, folder)
+    try:
+        assert (bench.acknowledged(), bench.ledger.catch_up()) == (0, True)
+        assert bench.acknowledged()
+        assert not bench.ledger.catch_up()
+    finally:
+        bench.ledger.stop()
+
+
 def test_the_readers_lines_are_what_the_judge_measures(here: Here, folder: Path) -> None:
     """Nothing lost, no stall, one life: read back from a real writer, judged from the lines alone."""
     bench = Bench(here, folder)

@@ -88,6 +88,18 @@ class CanaryWrites:
         known = {*self._observer.site.nodes.names, *self._observer.site.guests.sids}
         self._pace.on = frozenset(known.intersection(on))
 
+    def catch_up(self) -> bool:
+        """Wait until the close readings have begun, for an older one can't tell what a fault loses.
+
+        Returns whether that took any time. An agent may need seconds for a reading.
+        """
+        clock, waited = self._observer.site.clock, False
+        until = clock.deadline(AGAIN + 2 * CANARY_TIMEOUT)
+        while any(reader.lags for reader in self._readers.values()) and not until.expired():
+            clock.sleep(CLOSE)
+            waited = True
+        return waited
+
     def steadily(self) -> None:
         """Read all canaries every few seconds: any guest may restart, and its writer must then start again."""
         self._pace.steady = True
@@ -204,7 +216,7 @@ class Reader:
         self._node = ""
         self._writes = DurableWrites()
         self._incarnation = ""
-        self._silent = self._stalled = False
+        self._silent = self._stalled = self._is_close = False
         self.usual: Counter[int] = Counter()
         """How long writes took before the test's first fault: hundredths of a second → number of writes."""
 
@@ -214,13 +226,22 @@ class Reader:
         looked = self._clock.now().mono - CALM * SECOND
         while not self._pace.over:
             now = self._clock.now().mono
-            every = AGAIN if self._silent else self._every(now)
-            if now >= looked + every * SECOND:
+            if now >= looked + self._every() * SECOND:
                 self.look()
                 looked = now
+            every = self._every()  # the pace may have changed during the reading
+            self._is_close = every == CLOSE and looked == now
             self._clock.sleep(min(every, AGAIN))
 
-    def _every(self, now: int) -> int:
+    @property
+    def lags(self) -> bool:
+        """Whether it must be read closely, and its first such reading is still to come."""
+        return self._every() == CLOSE and not self._is_close
+
+    def _every(self) -> int:
+        now = self._clock.now().mono
+        if self._silent:
+            return AGAIN
         if self._pace.close(now, self._guest.sid, self._node):
             return CLOSE
         if self._pace.steady:
