@@ -37,6 +37,9 @@ MASTER: Final = "CRM master"
 """The subject of HA's phases if the CRM master was lost."""
 OTHER: Final = "another node"
 
+_REJOINS: Final = 20
+"""A node that is back so few seconds after a cut was healed may have booted long before."""
+
 _MEASURED: Final = {"restore_time": RESTORE}
 """Measure → the phase that it measures."""
 _CLEAN: Final = "all placement groups are active+clean"
@@ -188,6 +191,8 @@ def _boot(test: TestFacts, node: str, begin: int) -> tuple[float, float] | None:
     if (off := _change(test.told(f"chassis/{node}"), "off", begin)) is not None:
         on = _change(test.told(f"chassis/{node}"), "on", off.high)
         return None if on is None or on.high > back.high else _between((on.low, on.high), (back.low, back.high))
+    if any(fault.heal_at and back.low - _REJOINS * SECOND < fault.heal_at <= back.high for fault in test.faults):
+        return None
     try:
         death = death_of(test, node)
     except Inconclusive:

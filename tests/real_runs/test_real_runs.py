@@ -12,9 +12,10 @@ from typing import Any
 
 import pytest
 
+from pytest_pveha.history.samples import NODE_BOOT, samples
 from pytest_pveha.judge.records import gather
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.record.journal import read
+from pytest_pveha.record.journal import Line, read
 
 HERE = Path(__file__).parent
 EXPECTED = tomllib.loads((HERE / "expected.toml").read_text())
@@ -33,12 +34,16 @@ class Judged:
     """Guest → its crashes, restarts and migrations, and whether that is all."""
 
 
-@cache
-def judged(name: str) -> Judged:
+def journal(name: str) -> list[Line]:
     with TemporaryDirectory() as folder:
         path = Path(folder) / "journal.jsonl"
         path.write_bytes(lzma.decompress((HERE / "journals" / f"{name}.jsonl.xz").read_bytes()))
-        lines = read(path)
+        return read(path)
+
+
+@cache
+def judged(name: str) -> Judged:
+    lines = journal(name)
     verdict = judge(lines).to_json()
     return Judged(
         verdict["verdict"],
@@ -121,3 +126,15 @@ def test_the_verdict_counts_how_each_guest_stopped() -> None:
 
 def test_a_run_that_was_killed_during_a_fault_has_no_complete_count() -> None:
     assert {complete for *_, complete in judged("1d4363f9").stops.values()} == {False}
+
+
+def test_the_rest_of_a_partition_is_no_part_of_a_boot() -> None:
+    """The node booted three times, in half a minute each. Once it then stayed cut off for two minutes."""
+    lines = journal("4c3192e8")
+    found = samples(gather(lines), lines, judge(lines).to_json()["tests"])
+    assert 20 < max(one.high for one in found if one.of == NODE_BOOT) < 60
+
+
+def test_spared_guests_only_migrated() -> None:
+    moved = {sid: stops for sid, stops in judged("17445738").stops.items() if any(stops[:3])}
+    assert moved == dict.fromkeys(("vm:101", "vm:102", "vm:103"), (0, 0, 2, True))
