@@ -181,6 +181,13 @@ def served(site: Site, request: pytest.FixtureRequest) -> Served:
     return served_storage(site, str(request.param), lambda: site.clock.deadline(READ))
 
 
+@pytest.fixture
+def served_node(served: Served, nodes: SiteNodes, request: pytest.FixtureRequest) -> Node:
+    """The node that was emptied for the test, or else the one with the most HA guests on ``served``."""
+    test = suite_test(request.node)
+    return nodes[test.pin.node] if test and test.pin.node else nodes.busiest_on(served)
+
+
 # --- the nodes that play the role of a test: chosen when it begins, and on record -----------------------------------
 
 

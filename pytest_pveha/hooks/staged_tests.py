@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
@@ -11,6 +12,7 @@ from pytest_pveha.errors import PvehaError
 from pytest_pveha.faults.guest import GuestMoved
 from pytest_pveha.history import History
 from pytest_pveha.inventory import InventoryFile, production_refusal
+from pytest_pveha.planning.as_staged import homes_on
 from pytest_pveha.planning.preview import only_plans, studied
 from pytest_pveha.planning.staging import Pins, by_node, hits_production, with_test_guests, without_network
 from pytest_pveha.run.evacuations import Evacuations
@@ -67,7 +69,7 @@ class StagedTests:
                         gone |= dict.fromkeys(hitting, SPARES_PRODUCTION(mode=inventory.production))
                         tests = by_node(tests, inventory.production) if reorder else tests
                         asking = self._new_consent or inventory.model.consent is None
-                        pins = Pins(known, Evacuations(inventory, site, own), asking)
+                        pins = Pins(known, Evacuations(inventory, site, own), partial(homes_on, site, own), asking)
                         pins.give([test for test in tests if test not in gone])
                         gone |= pins.left_out
                         self.staging = replace(self.staging, emptied=tuple(pins.emptied))

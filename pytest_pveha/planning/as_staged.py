@@ -37,11 +37,15 @@ def lacked(asked: Asked, own: Sequence[OwnGuest], need: Need, target: str) -> Fi
     }
     if given.get(need) or any(guest.sid == target for guest in own):
         return None
-    if own and need in (needs.disks, needs.disks_of_one_node):
-        defined = asked.site.storages.defined()
-        if any(target in (guest.storage, defined[guest.storage].base) for guest in own):
-            return None
+    if own and need in (needs.disks, needs.disks_of_one_node) and homes_on(asked.site, own, target):
+        return None
     return need.lacked_by(asked, target)
+
+
+def homes_on(site: Site, own: Sequence[OwnGuest], storage: str) -> list[str]:
+    """Return the nodes of the test guests whose disks are on that storage, or on a volume group above it."""
+    defined = site.storages.defined()
+    return [guest.node for guest in own if storage in (guest.storage, defined[guest.storage].base)]
 
 
 def armed_watchdogs(site: Site, scene: PlanScene, own: Sequence[OwnGuest]) -> Iterator[str]:

@@ -153,8 +153,9 @@ class Knowledge:
         return None if grants(self.inventory, target=node) else NODE_NOT_GRANTED(node=node)
 
     def _lack(self, test: SuiteTest, target: str) -> Finding | None:
-        """Return the first need that the target lacks. A guest's test may hit its node, and needs it of the guest."""
-        asked = {"cluster": "", "guest": str(test.params.get("guest", target))}
+        """Return the first need that the target lacks. A test of a guest or a storage may hit a node instead."""
+        guest, storage = (str(test.params.get(name, target)) for name in ("guest", "served"))
+        asked = {"cluster": "", "guest": guest, "storage": storage}
         return next(filter(None, (self.lacks(need, asked.get(need.of, target)) for need in test.needs)), None)
 
     def foresee(self, tests: Iterable[tuple[SuiteTest, Sequence[str]]]) -> dict[str, Decision]:

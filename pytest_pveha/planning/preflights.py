@@ -58,9 +58,10 @@ def _served(faults: Faults, name: str) -> tuple[Served, SiteNodes]:
     return served(site, name, lambda: site.clock.deadline(READ)), SiteNodes(site, site.nodes)
 
 
-def _storage(faults: Faults, name: str, of_one_node: bool) -> Broken:
-    storage, nodes = _served(faults, name)
-    return faults.storage_cut(storage, node=nodes.busiest_on(storage) if of_one_node else None)
+def _storage(faults: Faults, name: str, variant: tuple[bool, str]) -> Broken:
+    (storage, nodes), (of_one_node, pinned) = _served(faults, name), variant
+    node = nodes[pinned] if pinned else nodes.busiest_on(storage)
+    return faults.storage_cut(storage, node=node if of_one_node else None)
 
 
 def _paths(faults: Faults, name: str, of_one_node: bool) -> AbstractContextManager[object]:
@@ -103,7 +104,7 @@ MAKERS: Mapping[str, Maker] = {
         lambda test: test.marked("live_restore"),
     ),
     "bridge-down": Maker(lambda faults, sid, _: faults.bridge_down(_guest(faults, sid)), "guest"),
-    "storage-cut": Maker(_storage, "storage", lambda test: disks_of_one_node in test.needs),
+    "storage-cut": Maker(_storage, "storage", lambda test: (disks_of_one_node in test.needs, test.pin.node)),
     "storage-path-loss": Maker(_paths, "storage", lambda test: paths_of_one_node in test.needs),
     "storage-failover": Maker(lambda faults, name, _: faults.storage_failover(_served(faults, name)[0]), "storage"),
     "slow-network": Maker(_slow, "cluster", lambda test: bool(test.role) or "node" in test.params),

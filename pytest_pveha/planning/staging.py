@@ -20,6 +20,7 @@ from pytest_pveha.run.evacuations import STOPS_NOT_GRANTED, Evacuations
 from pytest_pveha.run.plan import spares_guests
 from pytest_pveha.run.read_only import visited
 from pytest_pveha.scenario.roles import LED, Fit, Fits, place_of
+from pytest_pveha.scenario.target_needs import disks_of_one_node
 from pytest_pveha.selection.covering import EVENT
 from pytest_pveha.selection.order import risk
 from pytest_pveha.selection.suite_test import Pin, SuiteTest
@@ -60,8 +61,10 @@ def hits_production(test: SuiteTest, inventory: InventoryFile) -> bool:
     declared = test.declared
     if declared is None:
         return False
-    if declared.site_reset or StorageCut.kind in declared.breaks:
+    if declared.site_reset:
         return True
+    if StorageCut.kind in declared.breaks:
+        return disks_of_one_node not in test.needs
     if "guest" in test.params and declared.families != ("restore",):
         return test.params["guest"] not in inventory.own_ids or _hits_a_node(test)
     one_node = test.role in LED or place_of(test.role) > 0 or "node" in test.params
@@ -74,7 +77,7 @@ def _hits_a_node(test: SuiteTest) -> bool:
         return False
     faults = [by_kind()[kind] for kind in test.declared.breaks]
     harmful = (one for one in faults if not spares_guests(one) and one.hits != "sid" and one.effect is not Effect.NONE)
-    return not faults or CephNetworkCut in faults or any(harmful)
+    return not faults or CephNetworkCut in faults or StorageCut in faults or any(harmful)
 
 
 def by_node(tests: Sequence[SuiteTest], mode: str) -> list[SuiteTest]:
@@ -100,6 +103,8 @@ class Pins:
 
     known: Knowledge
     evacuations: Evacuations
+    homes_on: Callable[[str], list[str]]
+    """Returns the nodes that have a test guest on that storage."""
     asking: bool
     """Whether the consent is still to be written. It then asks for clean stops if no node can do without."""
     emptied: list[Evacuation] = field(default_factory=list)
@@ -146,7 +151,9 @@ class Pins:
                 node == scene.master,
             )
 
-        nodes = [str(test.params["node"])] if "node" in test.params else list(self.known.inventory.model.nodes)
+        if not (nodes := self._candidates(test)):
+            self.left_out |= dict.fromkeys(judging, left_out.SPARES_PRODUCTION(mode=self.known.inventory.production))
+            return Pin()
         node = min([name for name in nodes if not (further and name in had)] or nodes, key=rank)
         refused = against(node)
         if further and (refused or not fit(node).suits):
@@ -163,6 +170,13 @@ class Pins:
             self._now = node if pin.emptied else ""
             had.add(node)
         return pin
+
+    def _candidates(self, test: SuiteTest) -> list[str]:
+        if "node" in test.params:
+            return [str(test.params["node"])]
+        if "served" in test.params:
+            return self.homes_on(str(test.params["served"]))
+        return list(self.known.inventory.model.nodes)
 
     def _refusals(self, node: str) -> Iterator[Finding]:
         if all(node != earlier.node for earlier in self.emptied):

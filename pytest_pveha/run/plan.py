@@ -284,7 +284,7 @@ def candidates(inventory: InventoryFile, scene: PlanScene, subject: Subject) -> 
 def _targets(inventory: InventoryFile, scene: PlanScene, master: str | None, subject: Subject, hits: Hits) -> list[str]:
     """Return the test's target, or all candidates if it isn't known yet."""
     nodes = list(inventory.model.nodes)
-    if subject.pinned:
+    if subject.pinned and subject.storage is None:
         return [subject.pinned]
     if subject.role is not None and master is not None:
         rooms, found = rooms_of(inventory), set[str]()

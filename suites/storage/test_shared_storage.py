@@ -122,16 +122,15 @@ def test_controller_failover(served, nodes, guests, faults, run, objectives):
     blast="one node's guests on that storage: their writes hang", expected="2 min", breaks="storage-cut"
 )
 @pytest.mark.needs(storages=True, target="disks-of-one-node")
-def test_one_node_without_storage(served, nodes, guests, faults, run):
+def test_one_node_without_storage(served, served_node, nodes, guests, faults, run):
     """HA doesn't move the guests of a node that loses its storage. They hang for 30 seconds, and go on unharmed."""
-    node = nodes.busiest_on(served)
-    waiting = guests.with_disk_on(served, node)
+    waiting = guests.with_disk_on(served, served_node)
     run.watch(guests, nodes)
     run.witness(nodes)
     run.expect(storages.errors_read(waiting))
-    with run.timed_reads(served, nodes), faults.storage_cut(served, lasting="30 s", node=node):
+    with run.timed_reads(served, nodes), faults.storage_cut(served, lasting="30 s", node=served_node):
         run.hold_broken("30 s")
-        run.expect(storages.left_on(waiting, node), within="5 s")
+        run.expect(storages.left_on(waiting, served_node), within="5 s")
     run.expect(storages.paths_back(served))
 
     claim_unharmed(served, waiting, nodes, guests, run)

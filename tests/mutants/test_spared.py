@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import json
+from dataclasses import replace
+
 import pytest
 import whole_run
 from whole_run import ROOT
@@ -18,22 +21,48 @@ PLATFORM = {
     if defect.plant.__module__.rpartition(".")[2] in SUBJECTS
     and defect.caught_by.startswith("suites/")
     and "/readiness/" not in defect.caught_by
+    and defect.name != "idle-master-resets"  # with test guests, no node is idle
 }
-NOT_COVERED: set[str] = set()
+EACH_GUEST = "suites/guests/test_each_guest.py::test_{}[vm:9100]"
+POWER_LOSS = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]"
+ONE_NODE = "suites/storage/test_shared_storage.py::test_one_node_without_storage[vault]"
+OTHERWISE = {
+    "guest-not-restarted-after-kill": {"test": EACH_GUEST.format("killed")},
+    "guest-migration-fails": {"test": EACH_GUEST.format("migrated_there_and_back")},
+    "guest-does-not-restart": {"finds": "ha-gave-up"},
+    "cut-takes-more": {"test": "suites/quorum/test_partition.py::test_minority_stops_before_majority_starts[other-1]"},
+    "two-mons-only": {"finds": "ceph-mons"},  # the node without a monitor is taken
+    "fences-late": {"test": POWER_LOSS, "finds": "recovery_time"},
+    "switch-remembers-the-dead-node": {"test": POWER_LOSS, "finds": "recovery_time"},
+    "nfs-stale-after-return": {"test": ONE_NODE},
+    "ha-thrashes-in-stall": {"test": ONE_NODE},
+    "guests-give-up-on-stall": {"test": ONE_NODE, "site": "san"},  # a bare LUN takes no test guest
+}
+"""How a defect is caught differently than on production guests."""
+NOT_COVERED = {
+    "arbiters-disagree",
+    "max-workers-one",
+    "qnetd-decides-late",
+    "reset-before-its-time",
+    "room-cut-starts-both",
+    "second-loss-hangs",
+    "short-loss-resets",
+    "winner-of-a-split-is-silent",
+}
 """Only a fault that reaches production shows them. With production running, the plan says that it leaves that out."""
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", in_turn(PLATFORM, lambda name: name == "never-fences"))
 def test_the_defect_is_caught_on_test_guests(name: str) -> None:
-    catch = PLATFORM[name]
+    catch = replace(PLATFORM[name], **OTHERWISE.get(name, {}))
     blocks, simulator = SITES[catch.site]
     with whole_run.place() as here:
         inventory = here.inventory(blocks | SPARE, **{"boot_seconds": 40, **simulator, "defects": [name]})
         done = whole_run.ended(inventory, here, "-m", "destructive or readiness", suites=ROOT / catch.test)
         assert (done.returncode == 5) is (name in NOT_COVERED), done.output
         if name not in NOT_COVERED:
-            tests = whole_run.outcome_of(done, here).verdict["tests"]
+            tests = json.loads((here.latest / "verdict.json").read_text())["tests"]
             found = {finding["code"] for test in tests for finding in test["findings"]}
             assert catch.finds in found, (found, done.output)
             assert bool(done.returncode) is (catch.verdict != "accepted"), done.output

@@ -10,6 +10,7 @@ import whole_run
 from whole_run import ROOT, Place
 
 from pytest_pveha.report.production import sentence
+from tests.mutants.sites import SITES
 from tests.spared_site import SPARE, crashes, mixed
 
 POWER_LOSS = ROOT / "suites" / "nodes" / "test_power_loss.py"
@@ -96,10 +97,32 @@ def test_the_option_cannot_exceed_consent_or_inventory(here: Place, blocks, mode
     assert (done.returncode, named in done.output) == (4, True), done.output
 
 
-def test_too_few_numbers_are_one_refusal_before_anything_is_touched(here: Place) -> None:
-    done = whole_run.ended(here.inventory({"test_guests": {"ids": [9100, 9100]}}), here, suites=POWER_LOSS)
-    assert (done.returncode, done.output.count("free VMIDs")) == (6, 1), done.output
+@pytest.mark.parametrize(
+    ("blocks", "simulator", "lack"),
+    [
+        ({"test_guests": {"ids": [9100, 9100]}}, {}, "free VMIDs"),
+        (SPARE, {"node_memory": "2 GiB"}, "the memory of pve1"),
+        (SPARE | {"backup": {"storage": "pbs1"}}, {"backup": {"space": "1 GiB"}}, "MiB free"),
+    ],
+)
+def test_no_room_for_test_guests_is_one_refusal_before_anything_is_touched(
+    here: Place, blocks, simulator, lack: str
+) -> None:
+    done = whole_run.ended(here.inventory(blocks, **simulator), here, suites=POWER_LOSS)
+    assert (done.returncode, done.output.count(lack)) == (6, 1), done.output
     assert not list(here.reports.rglob("journal.jsonl"))
+
+
+def test_a_storage_is_cut_only_from_the_emptied_node(here: Place) -> None:
+    blocks, simulator = SITES["nfs"]
+    suite = ROOT / "suites" / "storage" / "test_shared_storage.py"
+    outcome = whole_run.run(here.inventory(blocks | SPARE, **simulator), here, suites=suite)
+
+    assert outcome.exit_code == 0, outcome.output
+    (cut,) = (line.data["params"] for line in outcome.journal if line.kind == "fault.plan")
+    (emptied,) = json.loads((outcome.folder / "plan.json").read_text())["emptied"]
+    assert cut["nodes"] == [emptied["node"]]
+    assert [sid[:5] for sid in cut["guests"]] == ["vm:91"]
 
 
 @pytest.mark.slow
