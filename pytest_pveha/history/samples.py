@@ -188,10 +188,15 @@ def _boot(test: TestFacts, node: str, begin: int) -> tuple[float, float] | None:
     back = None if lost is None else _change(test.told(f"membership/{node}"), "online", lost.high)
     if back is None:
         return None
+    heals = [fault.heal_at for fault in test.faults if fault.heal_at is not None]
     if (off := _change(test.told(f"chassis/{node}"), "off", begin)) is not None:
         on = _change(test.told(f"chassis/{node}"), "on", off.high)
-        return None if on is None or on.high > back.high else _between((on.low, on.high), (back.low, back.high))
-    if any(fault.heal_at and back.low - _REJOINS * SECOND < fault.heal_at <= back.high for fault in test.faults):
+        if on is None or on.high > back.high:
+            return None
+        # nobody asks the BMC while the node is off, and only the heal switches it on
+        switched = min((at for at in heals if on.low <= at <= on.high), default=on.low)
+        return _between((switched, on.high), (back.low, back.high))
+    if any(back.low - _REJOINS * SECOND < at <= back.high for at in heals):
         return None
     try:
         death = death_of(test, node)

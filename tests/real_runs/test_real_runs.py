@@ -128,8 +128,8 @@ def test_a_run_that_was_killed_during_a_fault_has_no_complete_count() -> None:
     assert {complete for *_, complete in judged("1d4363f9").stops.values()} == {False}
 
 
-def test_the_rest_of_a_partition_is_no_part_of_a_boot() -> None:
-    """The node booted three times, in half a minute each. Once it then stayed cut off for two minutes."""
+def test_the_rest_of_a_fault_is_no_part_of_a_boot() -> None:
+    """The node booted three times, in half a minute each. It was off or cut off for minutes."""
     lines = journal("4c3192e8")
     found = samples(gather(lines), lines, judge(lines).to_json()["tests"])
     assert 20 < max(one.high for one in found if one.of == NODE_BOOT) < 60
