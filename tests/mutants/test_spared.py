@@ -15,13 +15,15 @@ from tests.proof import in_turn
 from tests.spared_site import SPARE
 
 SUBJECTS = ("recovery", "fencing", "quorum", "watchdog", "storage", "sans", "ceph")
+UNSEEN = {"idle-master-resets", "recovery-piles-up", "switch-remembers-the-dead-node"}
+"""With test guests no node is idle or full, and simulated ones have no address."""
 PLATFORM = {
     defect.name: defect.catches[0]
     for defect in DEFECTS.values()
     if defect.plant.__module__.rpartition(".")[2] in SUBJECTS
     and defect.caught_by.startswith("suites/")
     and "/readiness/" not in defect.caught_by
-    and defect.name != "idle-master-resets"  # with test guests, no node is idle
+    and defect.name not in UNSEEN
 }
 EACH_GUEST = "suites/guests/test_each_guest.py::test_{}[vm:9100]"
 POWER_LOSS = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]"
@@ -33,7 +35,7 @@ OTHERWISE = {
     "cut-takes-more": {"test": "suites/quorum/test_partition.py::test_minority_stops_before_majority_starts[other-1]"},
     "two-mons-only": {"finds": "ceph-mons"},  # the node without a monitor is taken
     "fences-late": {"test": POWER_LOSS, "finds": "recovery_time"},
-    "switch-remembers-the-dead-node": {"test": POWER_LOSS, "finds": "recovery_time"},
+    "rules-not-obeyed": {"test": "suites/nodes/test_failback.py::test_failback[other-1]", "finds": "misplaced"},
     "nfs-stale-after-return": {"test": ONE_NODE},
     "ha-thrashes-in-stall": {"test": ONE_NODE},
     "guests-give-up-on-stall": {"test": ONE_NODE, "site": "san"},  # a bare LUN takes no test guest
