@@ -13,7 +13,7 @@ from pytest_pveha.scenario.site_guests import SiteGuests
 from pytest_pveha.scenario.site_nodes import SiteNodes
 
 
-@event(blast="one node and its guests", expected="5 min", breaks=("clean-reboot",))
+@event(blast="one node and its guests", expected="4 min", breaks=("clean-reboot",))
 def clean_reboot(
     victim: Node, policy: Policy, nodes: SiteNodes, guests: SiteGuests, run: Scenario, faults: Faults
 ) -> None:

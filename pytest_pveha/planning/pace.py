@@ -48,7 +48,7 @@ REPLICATIONS = 180.0
 BATCH, AROUND_MOVES = 35.0, 30.0
 """Seconds for HA's rounds and the probes with each few guests that move, and for watching before and after all."""
 
-TEST_GUESTS = 150.0
+TEST_GUESTS = 90.0
 """Seconds in which test guests are created, and later removed."""
 
 _CLEAN = frozenset({CleanReboot.kind, CleanPowerOff.kind})
@@ -68,8 +68,11 @@ class Pace:
     """HA's shutdown policy."""
     replicating: frozenset[str] = frozenset()
     """The nodes whose HA guests are replicated."""
-    transfers: Mapping[str, float] = field(default_factory=dict)
-    """Running VM → the time for which its memory fills the migration link."""
+    memory: Mapping[str, int] = field(default_factory=dict)
+    """Running VM → its bytes."""
+    link: float = inf
+    limit: float = inf
+    """As for ``migration_time``."""
     workers: int = MAX_WORKERS
     setup: float = 0.0
     """What the run as a whole needs for its test guests."""
@@ -77,7 +80,8 @@ class Pace:
     def evacuation(self, guests: Sequence[str]) -> float:
         """Return the seconds in which these guests leave their node, and later return."""
         rounds = ceil(len(guests) / self.workers)
-        return 2 * (sum(self.transfers.get(sid, 0.0) for sid in guests) + BATCH * rounds + AROUND_MOVES * bool(guests))
+        transfer = migration_time([self.memory.get(sid, 0) for sid in guests], self.link, self.limit, self.workers)
+        return 2 * (transfer + BATCH * rounds + AROUND_MOVES * bool(guests))
 
     def added(self, test: Breaks, marked: float, among: Sequence[str] = ()) -> float:
         """Return the seconds to add to those of the test's mark. They are negative where nodes boot faster.
@@ -185,5 +189,5 @@ def _with_migrations(pace: Pace, site: Site) -> Pace:
     for node in site.nodes.names:
         seconds[node] = migration_time([row.memory for row in vms if row.node == node and row.ha_state], *rates)
     slow = {name: long for name, long in seconds.items() if long > IN_MARKS}
-    transfers = {row.sid: row.memory / min(link, rates[1] * rates[2]) for row in vms}
-    return replace(pace, migrations=slow, transfers=transfers, workers=rates[2])
+    memory = {row.sid: row.memory for row in vms}
+    return replace(pace, migrations=slow, memory=memory, link=link, limit=rates[1], workers=rates[2])

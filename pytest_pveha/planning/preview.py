@@ -129,7 +129,7 @@ class Estimate:
     added: float = 0.0
     """How many of the seconds are for this site's boots and transfers."""
     each: Mapping[str, float] = field(default_factory=dict)
-    """Test, or the event that several tests judge → its seconds."""
+    """Test, or the event that several tests judge → its seconds. The first also has those for test guests."""
 
     def __str__(self) -> str:
         if not self.tests:
@@ -178,8 +178,11 @@ def estimate(
         test.event or test.id: seconds_of(test, known, pace, targets.get(test.id, ()) if test.role else ())
         for test in played
     }
-    setup = pace.setup * bool(played)
-    seconds, marked = setup + sum(each.values()), setup + sum(seconds_of(test, known, Pace()) for test in played)
+    marked = sum(seconds_of(test, known, Pace()) for test in played)
+    if each:
+        each[next(iter(each))] += pace.setup
+        marked += pace.setup
+    seconds = sum(each.values())
     total = Estimate(seconds)
     for test in breaking:
         declared = test.declared

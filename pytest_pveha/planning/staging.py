@@ -141,7 +141,7 @@ class Pins:
 
         def rank(node: str) -> tuple[object, ...]:
             evacuation = self.evacuations.of(node)
-            size = len(evacuation.shutdowns), len(evacuation.stops), len(evacuation.moves)
+            size = len(evacuation.shutdowns), len(evacuation.stops), self.evacuations.effort(node)
             return (
                 max(fit(node), Fit.PARTLY),
                 sorted({why.code != STOPS_NOT_GRANTED.name for why in against(node)}, reverse=True),

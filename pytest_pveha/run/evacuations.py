@@ -12,6 +12,9 @@ from pytest_pveha.provision.layout import OwnGuest
 from pytest_pveha.run.plan import permitted
 from pytest_pveha.terms.finding import Finding, define
 
+SMALL = 16 * 2**30
+"""Bytes of memory that 10 Gbit/s carry in about the time of HA's rounds around a migration."""
+
 NO_ROOM = define(
     "no-room-to-evacuate",
     "{subject} can't be emptied: no other node has the free memory for {guests} ({gib} GiB)",
@@ -50,6 +53,10 @@ class Evacuations:
             targets = self._inventory.model.nodes.keys() - self._inventory.never_touch
             self._found[node] = evacuation(cluster.state, node, targets, own)
         return self._found[node]
+
+    def effort(self, node: str) -> int:
+        """Return how many migrations of small guests it is worth to empty that node."""
+        return sum(max(1, self._cluster.guests[sid].memory // SMALL) for sid in self.of(node).moves)
 
     def refusals(self, node: str) -> tuple[Finding, ...]:
         """Return why the node can't be emptied; nothing if it can. Without a consent, nothing is ungranted yet."""

@@ -21,7 +21,7 @@ from pytest_pveha.judge import (
 from pytest_pveha.observe import ha, placement, quorum, upkeep
 
 
-@pytest.mark.destructive(blast="the nodes cut off and their guests", expected="6 min 30 s", breaks=("partition",))
+@pytest.mark.destructive(blast="the nodes cut off and their guests", expected="6 min", breaks=("partition",))
 @pytest.mark.needs(nodes=3, target="ha-guests")
 def test_minority_stops_before_majority_starts(minority, nodes, guests, ring, faults, run, objectives):
     """Nodes cut off as a minority stop writing and reset themselves before the majority starts their HA guests."""

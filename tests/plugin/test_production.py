@@ -77,6 +77,19 @@ def test_the_default_night_empties_each_node_once_and_names_what_it_leaves_out(h
     assert spared >= {"test_killed[vm:101]", "test_long_loss_of_quorum_resets_the_site"}
 
 
+def test_a_large_guest_moves_only_if_it_must_and_then_gets_its_time(here: Place) -> None:
+    sizes = [("pve1", "96 GiB"), *[("pve2", "4 GiB"), ("pve3", "4 GiB")] * 2]
+    guests = [{"id": f"vm:{110 + at}", "node": node, "memory": size} for at, (node, size) in enumerate(sizes)]
+    inventory = here.inventory(SPARE | {"guests": []}, guests=guests, node_memory="512 GiB", migration_bandwidth="100 MiB")
+    test = f"{POWER_LOSS}::test_power_loss_of_one_node[other-1]"
+
+    _, document = plan(inventory, here, suites=test)
+    assert [one["node"] for one in document["emptied"]] in (["pve2"], ["pve3"])
+
+    done, _ = plan(inventory, here, "--pveha-node=pve1", suites=test)
+    assert "estimate: about 47 min" in done.output  # twice 16 min 23 s of them are the transfer
+
+
 def test_without_consent_to_clean_stops_other_nodes_are_taken_and_that_node_is_refused(here: Place) -> None:
     inventory = mixed(here, {"consent": CONSENT})
 
