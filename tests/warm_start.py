@@ -254,6 +254,7 @@ def _become(order: Mapping[str, Any]) -> None:
 def main() -> None:
     """Import everything, and serve as the first nursery on the standard input."""
     sys.modules["warm_start"] = sys.modules[__name__]  # a pytest that reads our conftest.py imports it again
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, _ENDING)  # a caller that starts a supervisor has blocked SIGTERM
     for name in WARM:
         import_module(name)
     templates = import_module("pytest_pveha.report.html").templates()

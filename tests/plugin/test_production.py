@@ -80,7 +80,9 @@ def test_the_default_night_empties_each_node_once_and_names_what_it_leaves_out(h
 def test_a_large_guest_moves_only_if_it_must_and_then_gets_its_time(here: Place) -> None:
     sizes = [("pve1", "96 GiB"), *[("pve2", "4 GiB"), ("pve3", "4 GiB")] * 2]
     guests = [{"id": f"vm:{110 + at}", "node": node, "memory": size} for at, (node, size) in enumerate(sizes)]
-    inventory = here.inventory(SPARE | {"guests": []}, guests=guests, node_memory="512 GiB", migration_bandwidth="100 MiB")
+    inventory = here.inventory(
+        SPARE | {"guests": []}, guests=guests, node_memory="512 GiB", migration_bandwidth="100 MiB"
+    )
     test = f"{POWER_LOSS}::test_power_loss_of_one_node[other-1]"
 
     _, document = plan(inventory, here, suites=test)
