@@ -8,23 +8,30 @@ from __future__ import annotations
 import os
 import signal
 import traceback
-from itertools import count
 from pathlib import Path
 
 from pytest_pveha.handles.node import Node
 from pytest_pveha.wire.pve_api import PveApi
 
-_changes = count(1)
+_made: set[str] = set()
+"""A request that is repeated only asks how far a change has come."""
 
 
 def _counting(method):
     def counted(*args, **kwargs):
         result = method(*args, **kwargs)
         files = [Path(frame.f_code.co_filename) for frame, _ in traceback.walk_stack(None)]
-        if any(file.parent.name == "provision" for file in files[:5]) and "/agent/" not in str(args):
+        words = " ".join(word for word in args if isinstance(word, str))
+        request = f"{getattr(args[0], 'name', '')} {words!r} {kwargs.get('node', '')}"
+        if (
+            any(file.parent.name == "provision" for file in files[:5])
+            and "/agent/" not in words
+            and request not in _made
+        ):
+            _made.add(request)
             with Path(os.environ["STRUCK"]).open("a") as log:
-                print(repr(args[1:])[-120:], file=log)
-            if next(_changes) == int(os.environ["AFTER_CHANGE"]):
+                print(request[:150], file=log)
+            if len(_made) == int(os.environ["AFTER_CHANGE"]):
                 os.kill(os.getpid(), signal.Signals[os.environ["STRIKE_BY"]])
         return result
 
