@@ -55,7 +55,7 @@ class Evacuations:
         return self._found[node]
 
     def effort(self, node: str) -> int:
-        """Return how many migrations of small guests it is worth to empty that node."""
+        """Return the cost of emptying that node: one for each small guest, and more for large ones."""
         return sum(max(1, self._cluster.guests[sid].memory // SMALL) for sid in self.of(node).moves)
 
     def refusals(self, node: str) -> tuple[Finding, ...]:

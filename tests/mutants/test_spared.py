@@ -16,7 +16,7 @@ from tests.spared_site import SPARE
 
 SUBJECTS = ("recovery", "fencing", "quorum", "watchdog", "storage", "sans", "ceph")
 UNSEEN = {"idle-master-resets", "recovery-piles-up", "switch-remembers-the-dead-node"}
-"""With test guests no node is idle or full, and simulated ones have no address."""
+"""These need an idle node, a full node, or a guest with an address. This matrix has none of those."""
 PLATFORM = {
     defect.name: defect.catches[0]
     for defect in DEFECTS.values()
