@@ -441,15 +441,16 @@ def _preflight(observer: Observer, name: str) -> None:
     view = observer.look()
     if view.manager is None:
         raise refusal(SITE_UNREADABLE, f"the HA manager cannot be asked, so nothing was broken: {view.trouble}")
-    lrm = view.manager.lrms.get(name)
-    if lrm is None or not lrm.guarded or not view.manager.fresh(name):
-        raise refusal(
-            WATCHDOG_UNARMED,
-            f"the LRM of {name} is {lrm.state if lrm else 'not there'}, so its watchdog guards nothing and would not "
-            f"reset it; a node's LRM is active while HA guests are on it",
-        )
     asked = observer.site.clock.now()
     try:
+        check_reset(observer, node)  # first: a plan must learn this of a node that only its test guest will arm
+        lrm = view.manager.lrms.get(name)
+        if lrm is None or not lrm.guarded or not view.manager.fresh(name):
+            raise refusal(
+                WATCHDOG_UNARMED,
+                f"the LRM of {name} is {lrm.state if lrm else 'not there'}, so its watchdog guards nothing and would "
+                f"not reset it; a node's LRM is active while HA guests are on it",
+            )
         if not node.watchdog_has_clients(_read(observer)):
             raise refusal(
                 WATCHDOG_UNARMED,
@@ -460,7 +461,6 @@ def _preflight(observer: Observer, name: str) -> None:
             "watchdog": watchdog.identity(node, _read(observer)),
             "kernel.panic": str(watchdog.restarts_after_panic(node, _read(observer))),
         }
-        check_reset(observer, node)
     except SiteError as error:
         raise refusal(SITE_UNREADABLE, f"{name} is not broken: {error}") from error
     for what, value in settings.items():

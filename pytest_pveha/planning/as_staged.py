@@ -13,6 +13,7 @@ from pytest_pveha.scenario import target_needs as needs
 from pytest_pveha.scenario.target_needs import Asked, Need
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.left_out import NOT_APPLICABLE
+from pytest_pveha.terms.refusals import WATCHDOG_UNARMED
 
 
 def scene_with(scene: PlanScene, own: Sequence[OwnGuest]) -> PlanScene:
@@ -40,6 +41,13 @@ def lacked(asked: Asked, own: Sequence[OwnGuest], need: Need, target: str) -> Fi
     if own and need in (needs.disks, needs.disks_of_one_node) and homes_on(asked.site, own, target):
         return None
     return need.lacked_by(asked, target)
+
+
+def remaining(refusals: Sequence[Finding], scene: PlanScene, own: Sequence[OwnGuest], node: str) -> list[Finding]:
+    """Return the refusals of that node that will still hold with these test guests, which arm an idle node."""
+    here = {guest.sid for guest in own if guest.node == node}
+    arms = bool(here) and all(guest.id in here for guest in scene.guests if guest.node == node and guest.ha)
+    return [why for why in refusals if not (arms and why.code == WATCHDOG_UNARMED.name)]
 
 
 def homes_on(site: Site, own: Sequence[OwnGuest], storage: str) -> list[str]:

@@ -28,7 +28,7 @@ from pytest_pveha.inventory import InventoryFile, consent_refusal
 from pytest_pveha.judge.coverage import plain_role
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.planning.answer import PreflightAnswer
-from pytest_pveha.planning.as_staged import armed_watchdogs, lacked, scene_with
+from pytest_pveha.planning.as_staged import armed_watchdogs, lacked, remaining, scene_with
 from pytest_pveha.planning.consent_block import consent_block
 from pytest_pveha.planning.decision import Decision, Knowledge
 from pytest_pveha.planning.documents import ask_papers
@@ -577,7 +577,7 @@ def _learn(
 ) -> Knowledge:
     """Return knowledge that asks the site each question once. ``unborn`` are the test guests that don't exist yet."""
     objections = DryRun(observer, terms or site_terms(inventory, gate)).objections
-    asked = Asked(inventory.model, observer)
+    asked, preflights = Asked(inventory.model, observer), Preflights(observer, objections)
     return Knowledge(
         inventory,
         history,
@@ -587,7 +587,7 @@ def _learn(
         cache(lambda node: _osds(observer, node)),
         cache(lambda prediction: prediction.findings(inventory, observer)),
         cache(lambda need, target: lacked(asked, unborn, need, target)),
-        Preflights(observer, objections).refusals,
+        lambda test, target: remaining(preflights.refusals(test, target), scene, unborn, target),
     )
 
 

@@ -77,6 +77,14 @@ def test_the_default_night_empties_each_node_once_and_names_what_it_leaves_out(h
     assert spared >= {"test_killed[vm:101]", "test_long_loss_of_quorum_resets_the_site"}
 
 
+def test_the_plan_knows_that_a_test_guest_arms_the_watchdog_of_an_idle_node(here: Place) -> None:
+    inventory = here.inventory(SPARE | {"guests": []}, guests=[{"id": "vm:110", "node": "pve1"}])
+    done, _ = plan(inventory, here, "--pveha-node=pve3", "-k", "hang_of_one")
+
+    assert done.returncode == 0, done.output
+    assert "GRANTED now: all 1" in done.output
+
+
 def test_a_large_guest_moves_only_if_it_must_and_then_gets_its_time(here: Place) -> None:
     sizes = [("pve1", "96 GiB"), *[("pve2", "4 GiB"), ("pve3", "4 GiB")] * 2]
     guests = [{"id": f"vm:{110 + at}", "node": node, "memory": size} for at, (node, size) in enumerate(sizes)]
