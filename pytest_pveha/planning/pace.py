@@ -15,6 +15,7 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.faults.guest import GuestMoved
+from pytest_pveha.faults.isolation import Isolation
 from pytest_pveha.faults.maintenance import Maintenance
 from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.faults.shutdown import CleanPowerOff, CleanReboot
@@ -41,6 +42,10 @@ MARKED_RESTORE = 90.0
 
 MARKED_BOOT = 130.0
 """Seconds for a node's boot, which the marks include."""
+
+BESIDE_FAILOVER, SAVED_BY_RESET = 210.0, 60.0
+"""A node that resets itself boots while its guests fail over. The marks include so many seconds of that boot, and a
+faster one saves no more than so many."""
 
 REPLICATIONS = 180.0
 """Seconds in which replication jobs run before a power loss, and turn round twice after it: each waits for a minute."""
@@ -94,11 +99,13 @@ class Pace:
             return 2 * self.migrations.get(str(test.params.get("guest")), 0.0)
         if GuestRestored.kind in kinds:
             return self.restores.get(str(test.params.get("guest") or test.params.get("whole_tier")), 0.0)
-        boots = sum(_boots(kind, marked) for kind in kinds)
+        if cuts := {kind for kind in kinds if by_kind()[kind].family == "power"}:  # a node's means decide on one
+            kinds = (kinds - cuts - {Isolation.kind}) | {min(cuts)}
+        boots = [kind for kind in kinds if _boots(kind, marked)]
         trips = self._trips(kinds) if boots or Maintenance.kind in kinds else 0
-        waits = REPLICATIONS * (kinds == {PowerCut.kind})
+        waits = REPLICATIONS * (kinds in ({PowerCut.kind}, {Isolation.kind}))
         each = {
-            node: max(boots * (boot - MARKED_BOOT), -marked / 2)
+            node: max(sum(_for_boot(kind, boot) for kind in boots), -marked / 2)
             + trips * self.migrations.get(node, 0.0)
             + waits * (node in self.replicating)
             for node, boot in self.boots.items()
@@ -122,6 +129,13 @@ def _boots(kind: str, marked: float) -> bool:
     """Return whether a node boots after that fault. A test that is shorter than a boot ends it before any reset."""
     fault = by_kind()[kind]
     return fault.family == "power" or kind in _CLEAN or (fault.may_reset and marked > USUAL)
+
+
+def _for_boot(kind: str, boot: float) -> float:
+    """Return the seconds that a boot of that length adds to a mark, after that fault."""
+    if kind in _CLEAN or by_kind()[kind].family == "power":
+        return boot - MARKED_BOOT
+    return max(boot - BESIDE_FAILOVER, -SAVED_BY_RESET)
 
 
 def migration_time(sizes: Sequence[int], link: float, limit: float, workers: int) -> float:
@@ -148,7 +162,8 @@ def read_pace(site: Site, own: Sequence[OwnGuest] = ()) -> Pace:
             if site.cluster.proxmox:
                 pace = replace(_with_migrations(pace, site), policy=site.cluster.ha_options()["shutdown_policy"])
                 replicating = _replicating(site).union(guest.node for guest in own if guest.replicas)
-                return replace(pace, replicating=replicating, setup=TEST_GUESTS * bool(own))
+                setup = TEST_GUESTS * bool(own) + REPLICATIONS * any(guest.replicas for guest in own)
+                return replace(pace, replicating=replicating, setup=setup)
         return pace
 
 

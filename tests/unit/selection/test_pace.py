@@ -38,7 +38,11 @@ def marked(breaks: str, params: dict[str, str], seconds: float = 600) -> Any:
     [
         ("power-cut", ROLE, "migrate", 210 + 1000),
         ("power-cut", {"node": "n2"}, "migrate", 10),
-        ("partition", ROLE, "migrate", 210 + 1000),
+        ("power-cut isolation", ROLE, "migrate", 210 + 1000),
+        ("mains-cut cord-pulled", ROLE, "migrate", 210 + 1000),
+        ("isolation", ROLE, "migrate", 130 + 1000),
+        ("partition", ROLE, "migrate", 130 + 1000),
+        ("partition", {"node": "n2"}, "migrate", -60 + 10),
         ("maintenance", ROLE, "conditional", 2000),
         ("clean-reboot", ROLE, "conditional", 210),
         ("clean-reboot", ROLE, "migrate", 210 + 2000),
