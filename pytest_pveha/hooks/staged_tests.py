@@ -17,7 +17,7 @@ from pytest_pveha.planning.preview import only_plans, studied
 from pytest_pveha.planning.staging import Pins, by_node, hits_production, with_test_guests, without_network
 from pytest_pveha.run.evacuations import Evacuations
 from pytest_pveha.run.run_plan import Staging
-from pytest_pveha.selection.suite_test import SuiteTest
+from pytest_pveha.selection.suite_test import NODE_OPTION, SuiteTest
 from pytest_pveha.terms.finding import Finding, carried_by
 from pytest_pveha.terms.left_out import SPARES_PRODUCTION
 
@@ -44,7 +44,8 @@ class StagedTests:
             raise pytest.UsageError(why)
         if inventory.model.test_guests is not None and self._may_break:
             try:
-                self.inventory, guests = with_test_guests(inventory)
+                only = config.getoption(NODE_OPTION) if self._new_consent else None
+                self.inventory, guests = with_test_guests(inventory, only)
                 self.staging = Staging(guests)
             except PvehaError as error:
                 self._trouble = error

@@ -28,10 +28,13 @@ from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Finding
 
 
-def with_test_guests(inventory: InventoryFile) -> tuple[InventoryFile, tuple[OwnGuest, ...]]:
+def with_test_guests(inventory: InventoryFile, only: str | None = None) -> tuple[InventoryFile, tuple[OwnGuest, ...]]:
     """Ask the site where test guests can run. Return the inventory that knows them, and their layout.
 
     Each gets the tier with the shortest RTO; a replicated one among those that may lose writes.
+
+    Args:
+        only: the one node that a consent will grant which is still to be written.
 
     Raises:
         PreflightRefused: there is no room for them.
@@ -40,7 +43,7 @@ def with_test_guests(inventory: InventoryFile) -> tuple[InventoryFile, tuple[Own
     tiers = inventory.model.objectives.tiers
     with visited(inventory) as site:
         nodes = [name for name in inventory.model.nodes if grants(inventory, target=name)]
-        guests = lay_out(site, nodes)
+        guests = lay_out(site, [only] if only in inventory.model.nodes else nodes)
 
     def tier(guest: OwnGuest) -> str:
         return min(tiers, key=lambda name: (bool(guest.replicas) != bool(tiers[name].rpo), tiers[name].rto))
