@@ -383,8 +383,10 @@ class Watch:
             with self.fast():
                 if outermost:  # else the probes have been fast for long
                     self.take_baseline()
-                    longer = self.ledger.catch_up() | self.time_enough_answers()
+                    longer = self.time_enough_answers()
                     self._broken = True
+                if outermost or self._times.broken_at is None:
+                    longer |= self.ledger.catch_up()
                 if self._times.broken_at is None:
                     self._times.broken_at = self._observer.site.clock.now().mono
                     self.mark()

@@ -85,6 +85,11 @@ def test_the_plan_knows_that_a_test_guest_arms_the_watchdog_of_an_idle_node(here
     assert "GRANTED now: all 1" in done.output
 
 
+def test_a_consent_for_one_node_is_planned_with_the_test_guests_that_it_grants(here: Place) -> None:
+    done, document = plan(here.inventory(SPARE), here, "--pveha-node=pve2", "--pveha-plan-consent", suites=POWER_LOSS)
+    assert [guest["node"] for guest in document["test_guests"]] == ["pve2"], done.output
+
+
 def test_a_large_guest_moves_only_if_it_must_and_then_gets_its_time(here: Place) -> None:
     sizes = [("pve1", "96 GiB"), *[("pve2", "4 GiB"), ("pve3", "4 GiB")] * 2]
     guests = [{"id": f"vm:{110 + at}", "node": node, "memory": size} for at, (node, size) in enumerate(sizes)]
@@ -146,6 +151,14 @@ def test_a_storage_is_cut_only_from_the_emptied_node(here: Place) -> None:
     (emptied,) = json.loads((outcome.folder / "plan.json").read_text())["emptied"]
     assert cut["nodes"] == [emptied["node"]]
     assert [sid[:5] for sid in cut["guests"]] == ["vm:91"]
+
+
+def test_canaries_are_read_before_the_first_of_several_faults_even_after_a_long_baseline(here: Place) -> None:
+    blocks, simulator = SITES["san"]
+    blocks = blocks | SPARE | {"site": {"name": "few-probes", "probes_per_second": 3}}
+    suite = ROOT / "suites" / "storage" / "test_shared_storage.py"
+    outcome = whole_run.run(here.inventory(blocks, **simulator), here, "-k", "loss_of_one_path", suites=suite)
+    assert outcome.exit_code == 0, outcome.output
 
 
 @pytest.mark.slow
