@@ -16,6 +16,7 @@ from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.faults.guest import GuestMoved
 from pytest_pveha.faults.isolation import Isolation
+from pytest_pveha.faults.mains import MainsCut
 from pytest_pveha.faults.maintenance import Maintenance
 from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.faults.shutdown import CleanPowerOff, CleanReboot
@@ -53,8 +54,8 @@ REPLICATIONS = 180.0
 BATCH, AROUND_MOVES = 35.0, 30.0
 """Seconds for HA's rounds and the probes with each few guests that move, and for watching before and after all."""
 
-TEST_GUESTS = 90.0
-"""Seconds in which test guests are created, and later removed."""
+TEST_GUESTS, SEVERAL_REPLICAS = 90.0, 120.0
+"""Seconds in which test guests are created and later removed, and how many more if they have several replicas."""
 
 _CLEAN = frozenset({CleanReboot.kind, CleanPowerOff.kind})
 
@@ -103,7 +104,7 @@ class Pace:
             kinds = (kinds - cuts - {Isolation.kind}) | {min(cuts)}
         boots = [kind for kind in kinds if _boots(kind, marked)]
         trips = self._trips(kinds) if boots or Maintenance.kind in kinds else 0
-        waits = REPLICATIONS * (kinds in ({PowerCut.kind}, {Isolation.kind}))
+        waits = REPLICATIONS * (kinds in ({PowerCut.kind}, {MainsCut.kind}, {Isolation.kind}))
         each = {
             node: max(sum(_for_boot(kind, boot) for kind in boots), -marked / 2)
             + trips * self.migrations.get(node, 0.0)
@@ -162,7 +163,7 @@ def read_pace(site: Site, own: Sequence[OwnGuest] = ()) -> Pace:
             if site.cluster.proxmox:
                 pace = replace(_with_migrations(pace, site), policy=site.cluster.ha_options()["shutdown_policy"])
                 replicating = _replicating(site).union(guest.node for guest in own if guest.replicas)
-                setup = TEST_GUESTS * bool(own) + REPLICATIONS * any(guest.replicas for guest in own)
+                setup = TEST_GUESTS * bool(own) + SEVERAL_REPLICAS * any(len(guest.replicas) > 1 for guest in own)
                 return replace(pace, replicating=replicating, setup=setup)
         return pace
 

@@ -64,6 +64,7 @@ def test_the_nodes_that_a_test_may_hit_count_on_average() -> None:
 def test_fast_boots_shorten_a_test_and_replication_lengthens_a_power_loss() -> None:
     pace = Pace({"n1": 30, "n2": 30}, replicating=frozenset({"n2"}))
     assert [seconds_of(marked("power-cut", {"node": node}), {}, pace) for node in pace.boots] == [500, 680]
+    assert seconds_of(marked("mains-cut", {"node": "n2"}), {}, pace) == 680
     assert seconds_of(marked("clean-reboot", {"node": "n2"}), {}, pace) == 500
 
 
