@@ -76,6 +76,6 @@ def _against(state: State, sid: str, node: str) -> str:
         return f"a strict HA rule keeps it off {node}"
     if one_way(state.versions(), state.running[sid], node):
         return f"it can't migrate to {node} and back while the cluster is half upgraded"
-    if rivals := sorted(rival for rival in state.ha.rivals.get(sid, ()) if state.running.get(rival) == node):
-        return f"HA keeps it apart from {rivals[0]} on {node}"
+    if rival := state.ha.closed_to(sid).get(node):
+        return f"HA keeps it apart from {rival} on {node}"
     return obstacle(state, sid, state.running[sid], node) or state.lacks(sid, node) or ""

@@ -134,8 +134,8 @@ def suitable(state: State, sid: str) -> frozenset[str]:
     The nodes that get it after one failure count even if they lack something: that is for the test to find.
     """
     ha, home = state.ha, state.ha.services[sid].node
-    taken = {state.running.get(rival) for rival in ha.rivals.get(sid, ())}
-    first = options(ha, [home]).get(sid, frozenset())
+    taken = ha.closed_to(sid)
+    first = options(ha, [home]).get(sid, frozenset()).difference(taken)
     others = [node for node in ha.nodes if node not in {*taken, *first, home}]
     return first | {node for node in others if not (obstacle(state, sid, home, node) or state.lacks(sid, node))}
 

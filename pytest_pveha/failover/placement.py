@@ -61,6 +61,14 @@ class HaState:
         """Service → the services that it is kept apart from."""
         return ha_homes.apart(self.rules)
 
+    def closed_to(self, sid: str) -> dict[str, str]:
+        """Return the nodes to which HA refuses to migrate the service, each with its rival there.
+
+        A stopped rival counts too, unlike in a recovery (pve-ha-manager 5.2.0, ``queue_resource_motion``).
+        """
+        rivals = sorted(self.rivals.get(sid, frozenset()) & self.services.keys(), reverse=True)
+        return {self.services[rival].node: rival for rival in rivals}
+
     def recovered_from(self, nodes: Collection[str]) -> list[str]:
         """Return the services that HA takes from these nodes, in its order. That includes stopped ones."""
         return sorted(

@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 
 from pytest_pveha.failover.evacuation import evacuation
+from pytest_pveha.failover.model import suitable
+from pytest_pveha.handles.cluster import Service
 from pytest_pveha.handles.guest_devices import hardware
 from tests.unit.failover.test_model import APART, GIB, NODES, ON_ZFS, ONE_ON_EACH, RING, cluster
 
@@ -42,6 +44,14 @@ def test_a_guest_with_one_possible_node_is_placed_before_others_fill_it() -> Non
 def test_a_guest_that_no_other_node_can_take_is_shut_down(state) -> None:
     emptied = evacuation(state, "n1", NODES, {})
     assert (emptied.moves, list(emptied.shutdowns)) == ({}, ["vm:101"])
+
+
+def test_a_stopped_rival_keeps_a_migration_off_its_node() -> None:
+    state = cluster({"vm:101": "n1", "vm:102": "n2"}, APART | {"resources": "vm:101,vm:102"})
+    state.ha.services["vm:102"] = Service("stopped", "n2", False)
+    state.ha.rules.resources["vm:102"]["state"] = "stopped"
+    assert evacuation(state, "n1", NODES, {}).moves == {"vm:101": "n3"}
+    assert suitable(state, "vm:101") == {"n3"}
 
 
 def test_a_lack_of_memory_shuts_nothing_down_and_test_guests_keep_theirs() -> None:
