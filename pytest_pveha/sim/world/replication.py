@@ -308,6 +308,7 @@ class Replication:
                 self.copies[guest.vmid, source] = Replica(self._world.timeline.now, now)
             elif job.guest is guest:
                 job.states[target, job.target] = replace(job.state(source), pid=0)
+                job.source = target
 
     # API answers
 
