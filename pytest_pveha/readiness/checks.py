@@ -37,14 +37,18 @@ CHECKS = checks_about("site")
 HOMES = REGISTERED["homes"]["homes"]
 
 
-def run_checks(observer: Observer) -> list[CheckResult]:
-    """Run every blocking check that applies to the site, in a new pass. Waits only once for silent nodes."""
+def run_checks(observer: Observer, *, after_faults: bool = False) -> list[CheckResult]:
+    """Run every blocking check that applies to the site, in a new pass. Waits only once for silent nodes.
+
+    Args:
+        after_faults: tolerate what our own faults leave for a while, such as a replication that has failed once.
+    """
     with each_node_asked(observer):
-        return blocking_checks(observer)
+        return blocking_checks(observer, after_faults=after_faults)
 
 
-def blocking_checks(observer: Observer) -> list[CheckResult]:
+def blocking_checks(observer: Observer, *, after_faults: bool = False) -> list[CheckResult]:
     """Run those checks in the caller's own ``each_node_asked``."""
     parts = [part for part, there in PARTS.items() if there(observer.site)]
     checks = [check for part in parts for check in checks_about(part) if check.blocks]
-    return [CheckResult(check, ask(check.ask, observer)) for check in checks]
+    return [CheckResult(check, ask((after_faults and check.ask_again) or check.ask, observer)) for check in checks]

@@ -319,7 +319,7 @@ class Run:
             try:
                 with contextlib.suppress(NotMet, CantTell):  # the checks say why
                     wait_until(nobody_moves(), ARRIVES, self.observer)
-                self._gate, others = run_checks(self.observer), []
+                self._gate, others = run_checks(self.observer, after_faults=self._as_before is not None), []
                 if self._as_before is None:  # only of the site as it was found
                     with each_node_asked(self.observer):
                         others = other_checks(self.declared, self.observer)

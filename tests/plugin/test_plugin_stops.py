@@ -156,9 +156,9 @@ def test_signal_before_anything_is_broken(bench: Bench) -> None:
         "import signal\n"
         "from pytest_pveha.readiness import checks\n"
         "real = checks.run_checks\n"
-        "def asked(observer):\n"
+        "def asked(observer, **how):\n"
         "    signal.raise_signal(signal.SIGTERM)\n"
-        "    return real(observer)\n"
+        "    return real(observer, **how)\n"
         "import pytest_pveha.run.run as run\n"
         "run.run_checks = asked\n",
     )

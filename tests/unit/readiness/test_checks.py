@@ -44,6 +44,13 @@ def test_a_site_is_asked_only_about_what_it_has() -> None:
 
 
 @pytest.mark.usefixtures("empty")
+def test_a_gate_that_is_asked_again_tolerates_what_our_faults_leave() -> None:
+    check("jobs", "", "", blocks=True, ask_again=lambda observer: yes("lenient"))(lambda observer: yes("strict"))
+    results = [run_checks(fake_observer(nodes=()), after_faults=later)[0] for later in (False, True)]
+    assert [result.answer.saw for result in results] == ["strict", "lenient"]
+
+
+@pytest.mark.usefixtures("empty")
 def test_two_checks_of_one_name_are_refused() -> None:
     """Else one of them would never be asked."""
     check("lrms", "", "", blocks=True)(lambda observer: yes(""))
