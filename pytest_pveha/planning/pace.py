@@ -48,13 +48,16 @@ BESIDE_FAILOVER, SAVED_BY_RESET = 210.0, 60.0
 """A node that resets itself boots while its guests fail over. The marks include so many seconds of that boot, and a
 faster one saves no more than so many."""
 
-REPLICATIONS = 180.0
+REPLICATIONS = 150.0
 """Seconds in which replication jobs run before a power loss, and turn round twice after it: each waits for a minute."""
 
 BATCH, AROUND_MOVES = 35.0, 30.0
 """Seconds for HA's rounds and the probes with each few guests that move, and for watching before and after all."""
 
-TEST_GUESTS, SEVERAL_REPLICAS = 90.0, 120.0
+RESTARTS = 45.0
+"""Seconds in which a few guests stop and boot. Nothing tells beforehand how long their applications take."""
+
+TEST_GUESTS, SEVERAL_REPLICAS = 60.0, 120.0
 """Seconds in which test guests are created and later removed, and how many more if they have several replicas."""
 
 _CLEAN = frozenset({CleanReboot.kind, CleanPowerOff.kind})
@@ -82,12 +85,15 @@ class Pace:
     workers: int = MAX_WORKERS
     setup: float = 0.0
     """What the run as a whole needs for its test guests."""
+    managed: frozenset[str] = frozenset()
+    """The running VMs that HA manages."""
 
-    def evacuation(self, guests: Sequence[str]) -> float:
-        """Return the seconds in which these guests leave their node, and later return."""
-        rounds = ceil(len(guests) / self.workers)
-        transfer = migration_time([self.memory.get(sid, 0) for sid in guests], self.link, self.limit, self.workers)
-        return 2 * (transfer + BATCH * rounds + AROUND_MOVES * bool(guests))
+    def evacuation(self, moves: Sequence[str], stops: Sequence[str]) -> float:
+        """Return the seconds in which these guests leave their node, live or by a stop, and later return."""
+        rounds = ceil(len(self.managed.intersection(moves)) / self.workers)
+        transfer = migration_time([self.memory.get(sid, 0) for sid in moves], self.link, self.limit, self.workers)
+        live = max(transfer + BATCH * bool(rounds), BATCH * rounds)  # HA's rounds pass during others' transfers
+        return 2 * (live + RESTARTS * ceil(len(stops) / self.workers) + AROUND_MOVES * bool(moves or stops))
 
     def added(self, test: Breaks, marked: float, among: Sequence[str] = ()) -> float:
         """Return the seconds to add to those of the test's mark. They are negative where nodes boot faster.
@@ -205,5 +211,5 @@ def _with_migrations(pace: Pace, site: Site) -> Pace:
     for node in site.nodes.names:
         seconds[node] = migration_time([row.memory for row in vms if row.node == node and row.ha_state], *rates)
     slow = {name: long for name, long in seconds.items() if long > IN_MARKS}
-    memory = {row.sid: row.memory for row in vms}
-    return replace(pace, migrations=slow, memory=memory, link=link, limit=rates[1], workers=rates[2])
+    memory, managed = {row.sid: row.memory for row in vms}, frozenset(row.sid for row in vms if row.ha_state)
+    return replace(pace, migrations=slow, memory=memory, link=link, limit=rates[1], workers=rates[2], managed=managed)

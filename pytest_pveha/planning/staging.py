@@ -168,8 +168,9 @@ class Pins:
         pin = Pin(node, empties(node), refused)
         if not refused and fit(node) <= Fit.PARTLY:
             if pin.emptied and node != self._now:
-                pin = replace(pin, moves=tuple(self.evacuations.of(node).guests))
-                self.emptied.append(self.evacuations.of(node))
+                self.emptied.append(emptied := self.evacuations.of(node))
+                live = tuple(sid for sid in emptied.moves if sid not in emptied.stops)
+                pin = replace(pin, moves=live, stops=tuple(emptied.stops))
             self._now = node if pin.emptied else ""
             had.add(node)
         return pin

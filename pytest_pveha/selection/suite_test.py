@@ -47,7 +47,9 @@ class Pin:
     refused: tuple[Finding, ...] = ()
     """Why they can't."""
     moves: tuple[str, ...] = ()
-    """Those that leave for this test, because it is the first one there."""
+    """Those that migrate live for this test, because it is the first one there."""
+    stops: tuple[str, ...] = ()
+    """Those that are restarted elsewhere, or shut down, for the same reason."""
 
 
 class SuiteTest:

@@ -63,9 +63,15 @@ def test_the_nodes_that_a_test_may_hit_count_on_average() -> None:
 
 def test_fast_boots_shorten_a_test_and_replication_lengthens_a_power_loss() -> None:
     pace = Pace({"n1": 30, "n2": 30}, replicating=frozenset({"n2"}))
-    assert [seconds_of(marked("power-cut", {"node": node}), {}, pace) for node in pace.boots] == [500, 680]
-    assert seconds_of(marked("mains-cut", {"node": "n2"}), {}, pace) == 680
+    assert [seconds_of(marked("power-cut", {"node": node}), {}, pace) for node in pace.boots] == [500, 650]
+    assert seconds_of(marked("mains-cut", {"node": "n2"}), {}, pace) == 650
     assert seconds_of(marked("clean-reboot", {"node": "n2"}), {}, pace) == 500
+
+
+def test_an_evacuation_transfers_only_what_migrates_and_waits_for_ha_only_if_it_manages_a_guest() -> None:
+    pace = Pace(memory={"vm:1": 1000, "vm:2": 1000}, link=1, managed=frozenset({"vm:2"}))
+    assert [pace.evacuation(moves, []) for moves in ([], ["vm:1"], ["vm:2"])] == [0, 2060, 2130]
+    assert pace.evacuation([], ["vm:1"]) == 150
 
 
 def test_a_short_cut_boots_no_node() -> None:
