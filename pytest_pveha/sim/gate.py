@@ -20,10 +20,11 @@ class Gate(Protocol):
 
     world: World
 
-    def acting(self, sock: socket.socket | None = None) -> AbstractContextManager[World]:
+    def acting(self, sock: socket.socket | None = None, *, reads: bool = False) -> AbstractContextManager[World]:
         """Hold the world still at the site's present time while the context is open.
 
         Raises Gone if ``sock`` is given and its peer has hung up: a killed run's request must not act later.
+        ``reads`` promises to open or close no port, which saves looking at those of all guests afterwards.
         """
 
     def park(self, seconds: float, alone: Callable[[], None] | None = None) -> None:

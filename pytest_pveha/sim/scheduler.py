@@ -195,14 +195,15 @@ class Scheduler:
     # --- for servers -------------------------------------------------------------------------------------------
 
     @contextmanager
-    def acting(self, sock: socket.socket | None = None) -> Iterator[None]:
+    def acting(self, sock: socket.socket | None = None, *, reads: bool = False) -> Iterator[None]:
         """Hold the world still while the context is open; see Gate.acting."""
         with self.lock:
             if sock is not None and not _still_there(sock):
                 raise Gone
             self._catch_up()
             yield
-            self._site.changed()
+            if not reads:
+                self._site.changed()
             holder = self._holder
             idle = holder is None or self._speed is not None or self._may_give_up(holder)
         if idle:  # otherwise nobody can run before the holder sends a message

@@ -81,8 +81,8 @@ class SiteGate:
         self._scheduler = scheduler
 
     @contextmanager
-    def acting(self, sock: socket.socket | None = None) -> Iterator[World]:
-        with self._scheduler.acting(sock):
+    def acting(self, sock: socket.socket | None = None, *, reads: bool = False) -> Iterator[World]:
+        with self._scheduler.acting(sock, reads=reads):
             yield self.world
 
     def park(self, seconds: float, alone: Callable[[], None] | None = None) -> None:
@@ -312,7 +312,7 @@ class SimulatedSite(Scheduled):
         """Return the function that gives the guest's page."""
 
         def page() -> str:
-            with self._gate.acting() as world:
+            with self._gate.acting(reads=True) as world:
                 return world.guest_page(vmid)
 
         return page
@@ -336,7 +336,7 @@ class SimulatedSite(Scheduled):
         """Return the function that gives the status of the guest's answers to GET."""
 
         def status() -> HTTPStatus:
-            with self._gate.acting() as world:
+            with self._gate.acting(reads=True) as world:
                 return world.guest_status(vmid)
 
         return status

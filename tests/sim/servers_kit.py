@@ -61,7 +61,7 @@ class PlayingGate:
         self.turned_away = threading.Event()
 
     @contextmanager
-    def acting(self, sock: socket.socket | None = None) -> Iterator[World]:
+    def acting(self, sock: socket.socket | None = None, *, reads: bool = False) -> Iterator[World]:
         """The world, or Gone when the test says that the requester left."""
         with self.lock:
             if self.gone and sock is not None:

@@ -100,7 +100,8 @@ class ApiServer:
 
     def answer(self, request: Request) -> Reply:
         """Return the reply to one request, after the time it takes. Raises Silence if the node died meanwhile."""
-        with self._gate.acting(request.sock) as world:
+        reads = request.method == "GET" or request.path.endswith("/agent/ping")
+        with self._gate.acting(request.sock, reads=reads) as world:
             boot = self._boot(world)
             if world.nodes[self.node_name].api_hung:
                 raise Silence
