@@ -1,4 +1,7 @@
-"""Healthy sites of many shapes, on none of which a test may be red; and a test played on one of them as a whole run."""
+"""Healthy sites on which no test may be red, and a test played on one of them as a whole run.
+
+Each test needs one site here on which it applies. Sites that differ only in size, version or rules: tests/generated.
+"""
 
 from __future__ import annotations
 
@@ -316,31 +319,6 @@ VARIANTS: Sequence[Variant] = (
     ),
     Variant("5-nodes", {"nodes": nodes(5), "guests": guests(*FIVE)}, {"guests": []}),
     Variant(
-        "pve-8-with-groups",
-        simulator={
-            "version": "8.4.14",
-            "groups": {
-                "first": {"nodes": {"pve1": 2, "pve2": 1, "pve3": 1}},
-                "last": {"nodes": {"pve3": 2, "pve2": 1}, "restricted": True},
-            },
-            "guests": [{"id": "vm:101", "group": "first"}, {"id": "vm:105", "group": "last"}],
-        },
-    ),
-    Variant(
-        "pve-9-with-rules",
-        simulator={
-            "rules": {
-                "home-101": {"affinity": "node", "guests": ["vm:101"], "nodes": {"pve1": 2, "pve2": 1}},
-                "apart": {"affinity": "negative", "guests": ["vm:102", "vm:105"]},
-            },
-        },
-    ),
-    Variant(
-        "pve-9-kept-together",
-        simulator={"rules": {"together": {"affinity": "positive", "guests": ["vm:103", "vm:104"]}}},
-    ),
-    Variant("containers", {"guests": guests(*THREE, kind="ct")}, {"guests": []}),
-    Variant(
         "containers-to-write-in",
         {"guests": [{**guest, "canary": True} for guest in guests(*THREE, kind="ct")]},
         {"guests": []},
@@ -364,12 +342,6 @@ VARIANTS: Sequence[Variant] = (
         },
         quick="nodes/test_maintenance.py::test_maintenance_on_and_off[crm-master]",
     ),
-    Variant(
-        "a-node-without-guests",
-        {"nodes": nodes(5), "guests": guests(*FIVE[:8])},
-        {"guests": []},
-        may=IDLE,
-    ),
     # so that a guest is moved to three nodes, one after the other
     Variant(
         "guests-on-one-of-four",
@@ -387,11 +359,6 @@ VARIANTS: Sequence[Variant] = (
     *(
         Variant(f"policy-{policy}", simulator={"shutdown_policy": policy}, quick=RESTARTS)
         for policy in ("conditional", "freeze", "failover", "migrate")
-    ),
-    Variant(
-        "old-token-coefficient",
-        {"nodes": nodes(5), "guests": guests(*FIVE)},
-        {"guests": [], "token_coefficient": 650},
     ),
     Variant(
         "a-full-host",
@@ -476,7 +443,6 @@ VARIANTS: Sequence[Variant] = (
         on_ceph(osds_per_node=1)[1],
         quick=f"{REBUILT}[other-1]",
     ),
-    Variant("ceph-4-osds-a-host", *on_ceph(osds_per_node=4), quick=f"{REBUILT}[other-1]"),
     Variant("ceph-stretched", *stretched_ceph(), quick=NETWORK.format("cluster")),
     Variant("on-nfs", STORAGES, {"storages": {"vault": {"type": "nfs", "server": "nas.example.org"}}}, quick=SILENT),
     Variant("on-iscsi", STORAGES, ISCSI, quick=SILENT),
