@@ -43,7 +43,7 @@ def with_test_guests(inventory: InventoryFile, only: str | None = None) -> tuple
     tiers = inventory.model.objectives.tiers
     with visited(inventory) as site:
         nodes = [name for name in inventory.model.nodes if grants(inventory, target=name)]
-        guests = lay_out(site, [only] if only in inventory.model.nodes else nodes)
+        guests = lay_out(site, [only] if only and only in inventory.model.nodes else nodes)
 
     def tier(guest: OwnGuest) -> str:
         return min(tiers, key=lambda name: (bool(guest.replicas) != bool(tiers[name].rpo), tiers[name].rto))
