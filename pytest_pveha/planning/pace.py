@@ -87,6 +87,12 @@ class Pace:
     """What the run as a whole needs for its test guests."""
     managed: frozenset[str] = frozenset()
     """The running VMs that HA manages."""
+    own_replicating: frozenset[str] = frozenset()
+    """The nodes whose test guests are replicated."""
+
+    def emptied(self) -> Pace:
+        """Return the pace of nodes that have only their test guests."""
+        return replace(self, migrations={}, replicating=self.own_replicating)
 
     def evacuation(self, moves: Sequence[str], stops: Sequence[str]) -> float:
         """Return the seconds in which these guests leave their node, live or by a stop, and later return."""
@@ -168,9 +174,9 @@ def read_pace(site: Site, own: Sequence[OwnGuest] = ()) -> Pace:
         with suppress(SiteError):
             if site.cluster.proxmox:
                 pace = replace(_with_migrations(pace, site), policy=site.cluster.ha_options()["shutdown_policy"])
-                replicating = _replicating(site).union(guest.node for guest in own if guest.replicas)
+                ours = frozenset(guest.node for guest in own if guest.replicas)
                 setup = TEST_GUESTS * bool(own) + SEVERAL_REPLICAS * any(len(guest.replicas) > 1 for guest in own)
-                return replace(pace, replicating=replicating, setup=setup)
+                return replace(pace, replicating=_replicating(site) | ours, own_replicating=ours, setup=setup)
         return pace
 
 

@@ -154,7 +154,7 @@ def seconds_of(test: SuiteTest, known: Mapping[str, float], pace: Pace, among: S
     if test.declared is None:
         return 0.0
     marked = test.declared.expected or usual_time(test.declared)
-    added = (replace(pace, migrations={}) if test.pin.emptied else pace).added(test, marked, among)
+    added = (pace.emptied() if test.pin.emptied else pace).added(test, marked, among)
     return known.get(plain(test.event or test.id), marked + added) + pace.evacuation(test.pin.moves, test.pin.stops)
 
 

@@ -74,6 +74,13 @@ def test_an_evacuation_transfers_only_what_migrates_and_waits_for_ha_only_if_it_
     assert pace.evacuation([], ["vm:1"]) == 150
 
 
+def test_an_emptied_node_waits_only_for_the_replicas_of_test_guests() -> None:
+    pace = Pace({"n1": 130, "n2": 130}, replicating=frozenset({"n1", "n2"}), own_replicating=frozenset({"n2"}))
+    test = marked("power-cut", ROLE)
+    test.pin = Pin(emptied=True)
+    assert [seconds_of(test, {}, pace, [node]) for node in pace.boots] == [600, 750]
+
+
 def test_a_short_cut_boots_no_node() -> None:
     assert seconds_of(marked("partition", ROLE, 60), {}, SLOW) == 60
 
