@@ -20,6 +20,9 @@ APPEARS = 120.0
 """Seconds after a job's time in which its tasks appear: pvescheduler looks once a minute (pve-manager,
 PVE/Service/pvescheduler.pm)."""
 
+MARGIN = 1.25
+"""How many times its estimate a test may take."""
+
 LONGEST = 12 * 3600.0
 """Seconds to wait for backups on a site whose consent has no end."""
 
@@ -55,7 +58,7 @@ def wait_for_backups(
     until = clock.deadline(max(0.0, (LONGEST if left is None else left) - takes))
     while True:
         try:
-            job = due(observer, takes)
+            job = due(observer, takes * MARGIN)
         except SiteError as error:
             Note(f"when the cluster's backup jobs begin isn't known: {error}").write_to(observer.write)
             job = None

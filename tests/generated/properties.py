@@ -180,9 +180,10 @@ def time_is_right(site: Site, plan: Plan, night: Night) -> Iterator[str]:
 
 
 def _waited_for_backups(night: Night) -> float:
-    """Return the seconds between two tests in which the backup job began."""
+    """Return the seconds before a test or fault in which the backup job began."""
     begins = [event["at"] for event in night.truth if event["kind"] == "backup_job"]
-    gaps = pairwise(line.mono for line in night.journal if line.kind in ("test.open", "test.close", "fault.plan"))
+    marks = [line for line in night.journal if line.kind in ("test.open", "test.close", "fault.plan")]
+    gaps = [(begin.mono, end.mono) for begin, end in pairwise(marks) if end.kind != "test.close"]
     return sum(end - begin for begin, end in gaps if any(begin <= at < end for at in begins)) / SECOND
 
 

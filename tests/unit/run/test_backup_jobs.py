@@ -43,7 +43,7 @@ def nobody() -> None:
     """Nobody asks the run to stop."""
 
 
-@pytest.mark.parametrize(("begins", "waited"), [(3600, 0), (600, 1500), (-300, 600)])
+@pytest.mark.parametrize(("begins", "waited"), [(3600, 0), (1400, 2300), (600, 1500), (-300, 600)])
 def test_a_fault_waits_for_the_end_of_a_backup(begins: float, waited: float) -> None:
     """A job after the test is no reason to wait; one that begins during it, or runs, is waited for."""
     observer = nightly(begins)
