@@ -201,7 +201,7 @@ class CephNetworkCut(Fault):
     cidr: str = ""
     """The network in the inventory; empty if it isn't declared."""
     guests: tuple[str, ...] = ()
-    """The node's guests. A cut of the public network cuts off their disks."""
+    """The node's running guests. A cut of the public network cuts off their disks."""
     echoed: bool = False
     """Whether the node answered pings on that network before. Only then does its silence prove the cut."""
 
@@ -318,7 +318,6 @@ def ceph_network_cut(faults: Faults, victim: Node, network: str, *, at_most: str
     if network != CLUSTER:
         for name, address in mons.addresses.items():
             addresses.get(name, set()).add(address)
-    services = site.cluster.guests()
     return run.break_with(
         lambda tag: CephNetworkCut(
             tag,
@@ -328,7 +327,7 @@ def ceph_network_cut(faults: Faults, victim: Node, network: str, *, at_most: str
             tuple((osd, osds[osd].weight) for osd in sorted(places) if places[osd].host == victim.name),
             mon=victim.name in mons.names,
             cidr=site.ceph_networks.get(network, ""),
-            guests=tuple(sorted(sid for sid, row in services.items() if row.node == victim.name)),
+            guests=tuple(sorted(victim.processes(deadline(READ)).ages)),
             echoed=_echoed(site, victim, addresses[victim.name] - {""}),
         ),
         CephNetworkCut.kind,

@@ -124,11 +124,7 @@ class Maintenance(Fault):
 @verb
 def maintenance(faults: Faults, node: Node, *, at_most: str = "45 min") -> Broken:
     """Keep the node in maintenance."""
-    site = faults.run.site
-    services = site.cluster.manager().services
-    falling = tuple(
-        sorted(sid for sid, row in services.items() if row.node == node.name and GuestId.of(sid).is_container)
-    )
+    falling = tuple(sid for sid in faults.run.site.cluster.manager().at_work(node.name) if GuestId.of(sid).is_container)
     return in_force(faults, Maintenance(node.name, falling), [node.name], at_most)
 
 
