@@ -10,7 +10,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
-from fake_site import fake_node, fake_observer, printed
+from fake_site import NOW, fake_node, fake_observer, printed, rows, state
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PreflightRefused, Unreachable
@@ -19,6 +19,7 @@ from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.verbs import Faults, FaultScenario
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ceph.daemon import OsdDaemon
+from pytest_pveha.handles.node import Processes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.wire.ssh import CommandResult
 
@@ -55,6 +56,7 @@ def observer(rings: Mapping[str, tuple[str, ...]] | None = RINGS, **changes: str
         "is-active": changes.get("active", "active\n"),
         "ps -e": changes.get("processes", "1\n812\n"),
         "osd dump": changes.get("dump", DUMP),
+        **{command: json.dumps(RECORDED["whole"][command]) for command in ("osd tree", "quorum_status")},
         "SSH_CONNECTION": changes.get("way", "192.0.2.9 4000 192.0.2.31 22\n"),
         "MainPID": "MainPID=812\n",
         "ping": changes.get("ping", SILENT),
@@ -137,6 +139,14 @@ def test_without_echoes_before_ceph_has_the_word() -> None:
     assert cut().took_effect(observer(ping=SILENT)).verdict == "no"
     found = cut().took_effect(observer(ping=ANSWERED, dump=HURT))
     assert (found.verdict, found.saw) == ("yes", "Ceph calls osd.0 of ceph1 down")
+
+
+def test_a_cut_of_the_public_network_reaches_only_running_guests() -> None:
+    seen = observer()
+    state(seen.site.cluster, guests=rows("vm:1", node="ceph1") | rows("vm:2", node="ceph1", status="stopped"))
+    victim = state(seen.site.nodes["ceph1"], processes=Processes({"vm:1": 60}, "boot", NOW, NOW))
+    run = SimpleNamespace(site=seen.site, observer=seen, break_with=lambda make, *_, **__: make("tag"))
+    assert Faults(run).ceph_network_cut(victim, "public").reach.guests.down == {"vm:1"}
 
 
 def test_what_each_takes_away() -> None:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from fake_site import fake_node, fake_observer
+from types import SimpleNamespace
+
+from fake_site import fake_node, fake_observer, fake_site, manager
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import Unreachable
 from pytest_pveha.faults.maintenance import Maintenance
+from pytest_pveha.faults.verbs import Faults
 from pytest_pveha.handles.node import Node
 
 HELD = 10.0 + 2.0
@@ -28,3 +31,9 @@ def test_who_waits_for_the_lock_is_waited_for() -> None:
 
     Maintenance("pve1").heal(fake_observer(nodes=[busy("n1"), busy("n2")]))
     assert asked == ["n1"]
+
+
+def test_only_running_containers_go_down() -> None:
+    site = fake_site(cluster={"manager": manager({"ct:1": "started", "ct:2": "stopped", "vm:3": "started"})})
+    run = SimpleNamespace(site=site, break_with=lambda make, *_, **__: make("tag"))
+    assert Faults(run).maintenance(site.nodes["n1"]).reach.guests.down == {"ct:1"}
