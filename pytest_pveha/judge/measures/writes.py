@@ -127,17 +127,25 @@ def _within_rpo(test: TestFacts, subject: str) -> bool:
     try:
         most = judge_data_loss(test, subject, {}).high
     except Inconclusive:  # no write is left if the replica is older than the first
-        most = _age_of_lost_writes(test, subject)
+        most = _span_of_lost_writes(test, subject)
     return most is not None and most <= rpo
 
 
-def _age_of_lost_writes(test: TestFacts, subject: str) -> float | None:
-    """Return how old the lost writes were at most when they were missed, by the start of their writer."""
+def _span_of_lost_writes(test: TestFacts, subject: str) -> float | None:
+    """Return the seconds from the writer's start until the fault, or until its last write if that came later."""
     started = {row.incarnation: row.asked for row in reversed(_events(test, subject, "start", LedgerStart))}
     losses = [row for row in _checks(test, subject) if row.lost > 0]
     if any(row.of not in started for row in losses):
         return None
-    return seconds_up(max(row.answered - started[row.of] for row in losses))
+    lives, fault = {life.name: life for life in _lives(test, subject)}, test.fault()
+
+    def end(row: LedgerCheck) -> int:
+        life = lives.get(row.of)
+        if fault is None or fault.bounds is None or life is None or not life.seen or row.last_ack is None:
+            return row.answered
+        return min(row.answered, max(fault.bounds[1], life.ours(row.last_ack)[1]))
+
+    return seconds_up(max(end(row) - started[row.of] for row in losses))
 
 
 def judge_lost_writes(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:

@@ -418,7 +418,9 @@ def test_no_test_may_lose_writes(lost: int, rpo: int, down: str, claims: list[st
     assert [breach.count for breach in forgotten_writes(found)] == breaches
 
 
-@pytest.mark.parametrize(("rpo", "started", "breaches"), [(1800, True, []), (60, True, [7]), (1800, False, [7])])
+@pytest.mark.parametrize(
+    ("rpo", "started", "breaches"), [(1800, True, []), (120, True, []), (60, True, [7]), (1800, False, [7])]
+)
 def test_a_replica_may_be_older_than_the_first_write(rpo: int, started: bool, breaches: list[int]) -> None:
     start = check(-90) | {"event": "start", "incarnation": OLD}
     found = facts(*[start] * started, HEALTHY[0], check(170, lost=7) | {"kept_ack": None, "kept_of": None})
