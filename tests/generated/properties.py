@@ -180,7 +180,7 @@ def time_is_right(site: Site, plan: Plan, night: Night) -> Iterator[str]:
 
 
 def _waited_for_backups(night: Night) -> float:
-    """Return the seconds before a test or fault in which the backup job began."""
+    """Return how many seconds the run waited for the backup job."""
     begins = [event["at"] for event in night.truth if event["kind"] == "backup_job"]
     marks = [line for line in night.journal if line.kind in ("test.open", "test.close", "fault.plan")]
     gaps = [(begin.mono, end.mono) for begin, end in pairwise(marks) if end.kind != "test.close"]

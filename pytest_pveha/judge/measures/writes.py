@@ -132,7 +132,7 @@ def _within_rpo(test: TestFacts, subject: str) -> bool:
 
 
 def _span_of_lost_writes(test: TestFacts, subject: str) -> float | None:
-    """Return the seconds from the writer's start until the fault, or until its last write if that came later."""
+    """Return for how long the canary wrote at most. A node that is cut off goes on writing after the fault."""
     started = {row.incarnation: row.asked for row in reversed(_events(test, subject, "start", LedgerStart))}
     losses = [row for row in _checks(test, subject) if row.lost > 0]
     if any(row.of not in started for row in losses):
