@@ -51,6 +51,7 @@ ip link set lo up; ip addr add "$address/24" dev eth0; ip link set eth0 up
 mkdir -p /etc/pve/nodes/pve1 /run/sshd /var/empty /root; mount -t tmpfs -o size=100m tmp /tmp
 httpd -p 8006 -h /etc/pve
 /usr/sbin/sshd
+until [ -s /run/sshd.pid ]; do sleep 0.1; done  # sshd returns before it listens
 echo "pveha is up" >/dev/console
 while :; do sleep 1000; done
 """

@@ -1,13 +1,15 @@
-"""The sampler on a real clock: every interval that it reports holds what really happened."""
+"""The sampler on a real clock: every interval that it reports holds what really happened.
+
+Lateness and tight intervals depend on the machine, so ``make bench`` holds them against their goals.
+"""
 
 from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Sequence
 
 import pytest
-from measured import Outcome, may_come_first, measured
+from measured import may_come_first, measured
 
 pytestmark = [
     pytest.mark.daemons,
@@ -15,8 +17,6 @@ pytestmark = [
     pytest.mark.skipif(shutil.which("nft") is None, reason="nft is not installed: apt-get install nftables"),
 ]
 
-PERIOD = 0.1
-SLACK = 0.05
 BUSY = 2.0
 """Seconds within which a begin, an end and a duration are told on a machine that others use; 1.1 was seen there."""
 
@@ -37,40 +37,11 @@ def test_every_interval_holds_the_truth(seed: int) -> None:
 FIRST = pytest.mark.skipif(not may_come_first(), reason="we may not run before everything else here (CAP_SYS_NICE)")
 
 
-def undisturbed(count: int, seconds: float, beside: Sequence[str] = ()) -> Outcome:
-    """What was measured before everything else here, with questions in time: others can only make them late, so the
-    best of three tells what we do. The truth holds each time."""
-    for _ in range(3):
-        found = measured(count, seconds, beside=beside, first_of_all=True)
-        assert found.outages > 200
-        assert found.outside == []
-        assert found.tools["ours"].missed == 0
-        if found.tools["ours"].late < SLACK:
-            return found
-    raise AssertionError(f"questions were late each time, {found.tools['ours'].late:.3f} s at last")
-
-
 @FIRST
-def test_undisturbed_the_intervals_are_tight() -> None:
-    """Of 200 targets: two periods and 50 ms, questions in time, little processor time; what fping and ping make of the
-    same outages stands beside it."""
-    beside = [tool for tool in ("fping", "ping") if shutil.which(tool)]
-    found = undisturbed(200, 12, beside)
-    ours = found.tools["ours"]
-    assert max(found.widths.values()) <= 2 * PERIOD + SLACK
-    assert ours.cores < 1
-    for name in beside:
-        told = found.tools[name]
-        print(
-            f"{name}: bias {told.bias:+.3f} s (ours {ours.bias:+.3f}); 95 of 100 within {told.error:.3f} s "
-            f"(x{told.error / ours.error:.2f}); {told.missed} of {found.outages} missed; late {told.late:.4f} s "
-            f"(x{told.late / ours.late:.1f}); {told.cores:.3f} cores (x{told.cores / ours.cores:.2f})"
-        )
-    if "ping" in beside:  # once a second
-        assert found.tools["ping"].error > 2 * ours.error
-
-
-@FIRST
-def test_five_hundred_targets() -> None:
-    """Each outage of 500 targets is held by its interval, with less than one processor, and questions are in time."""
-    assert undisturbed(500, 8).tools["ours"].cores < 1
+@pytest.mark.parametrize(("count", "seconds"), [(200, 12), (500, 8)])
+def test_hundreds_of_targets(count: int, seconds: float) -> None:
+    """No outage is missed, and each is held by its interval."""
+    found = measured(count, seconds, first_of_all=True)
+    assert found.outages > 200
+    assert found.outside == []
+    assert found.tools["ours"].missed == 0
