@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 
 import pytest
 
@@ -34,6 +34,8 @@ class PowerLoss:
     """The HA guests on other nodes."""
     replicated: Replicas
     stored: tuple[OsdDaemon, ...]
+    rarely_replicated: Guests = field(default_factory=lambda: Guests([]))
+    """If only test guests are lost: the production guests whose replication schedule can't meet their RPO."""
 
     @property
     def replicas(self) -> Replicas:
@@ -76,6 +78,9 @@ def power_loss(
     run.watch(guests, nodes)
     if site.has_ceph:
         run.watch_ceph()
+    if before.replicated and all(guest.test_guest for guest in lost):
+        production = guests.replicas_of(Guests(guest for guest in guests if not guest.test_guest), at_least=0)
+        before = replace(before, rarely_replicated=replication.too_rare(run.observer, production))
     if before.replicated:
         run.expect(replication.synced(before.replicated, trigger=True), topic="replicas")
     with faults.power_cut(victim):

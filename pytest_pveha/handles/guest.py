@@ -52,6 +52,8 @@ class Guest:
     """Whether the run may write in the guest."""
     canary_folder: str = "/var/tmp"
     """The folder in the guest for those writes."""
+    test_guest: bool = False
+    """Whether the run created it to stand in for production guests."""
     content_file: str = ""
     """The file by which a test guest's restore is checked, instead of the inventory's ``checksum_file``."""
     agent: bool = False

@@ -56,6 +56,26 @@ def worst_lag(site: Site, jobs: Iterable[Status], places: Collection[str]) -> La
     return max(there, key=lambda lag: lag.seconds) if there else min(lags, key=lambda lag: lag.seconds)
 
 
+def too_rare(observer: Observer, replicas: Replicas) -> Guests:
+    """Return the guests whose best schedule exceeds their RPO, and write their lags.
+
+    A job's duration doesn't decide here, because our own migrations and faults may have stretched its last run.
+    """
+    site, late = observer.site, []
+    for guest in replicas:
+        lags = (worst_lag(site, [job], ()) for job in replicas.reports[guest.sid].jobs)
+        best = min(lags, key=lambda lag: lag.interval)
+        if best.interval > site.replica_rpo[guest.sid]:
+            _note(observer, guest, best)
+            late.append(guest)
+    return Guests(late)
+
+
+def _note(observer: Observer, guest: Guest, lag: Lag) -> None:
+    now = observer.site.clock.now()
+    observer.note(f"replica_lag/{guest.sid}", f"{lag.seconds:.1f}", now, now, str(lag))
+
+
 @expectation(
     "replica-not-started",
     "HA did not start all guests on their replicas within {within:duration}",
@@ -106,9 +126,7 @@ def started_from(replicas: Replicas) -> Condition:
             what, told = seen_name("replica", guest.sid, where), str(replicas.last_sync(guest.sid, where))
             Seen(what, told, str(oldest.epoch), *replicas.origin(guest.sid, oldest)).write_to(observer.write)
             if jobs := replicas.reports[guest.sid].jobs:
-                lag = worst_lag(site, jobs, {where, *may.get(guest.sid, site.nodes.names)})
-                now = site.clock.now()
-                observer.note(f"replica_lag/{guest.sid}", f"{lag.seconds:.1f}", now, now, str(lag))
+                _note(observer, guest, worst_lag(site, jobs, {where, *may.get(guest.sid, site.nodes.names)}))
             sources.append(f"{guest.sid} on {where} from {oldest.epoch}")
         return yes("; ".join(sources) or "no guest is replicated by the cluster's jobs")
 

@@ -222,7 +222,10 @@ class Stage:
 
     def _list_guests(self, without: frozenset[str] = frozenset()) -> None:
         (guests, others, services), site = self._listed, self._site
-        own = [replace(guest_of(self._inventory, entry), content_file=CONTENT_FILE) for entry in self._inventory.own]
+        own = [
+            replace(guest_of(self._inventory, entry), test_guest=True, content_file=CONTENT_FILE)
+            for entry in self._inventory.own
+        ]
         site.guests = Guests([*own, *(guest for guest in guests if guest.sid not in without)])
         site.without_ha = tuple(guest for guest in others if guest.sid not in without)
         site.services = tuple(one for one in services if len({*one.members} - without) >= one.needs)

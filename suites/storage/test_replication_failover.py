@@ -20,7 +20,7 @@ def test_failover_to_a_replica(victim, residents, power_loss, run, objectives):
     """When a node loses power, its replicated guests start from a replica and lose no more data than their RPO."""
     replicas = power_loss.replicas
     run.claim(unmet("replicas"), none=True)
-    run.claim(worst_lost_span(replicas), at_most=objectives.rpo)
+    run.claim(worst_lost_span([*replicas, *power_loss.rarely_replicated]), at_most=objectives.rpo)
     run.claim(lost_span(replicas), at_most=objectives.rpo)
     run.claim(older_than_told(replicas), at_most=0)
     run.claim(data_loss(replicas), at_most=objectives.rpo)

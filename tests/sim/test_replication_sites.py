@@ -13,7 +13,7 @@ from pytest_pveha.handles.cluster import Rules
 from pytest_pveha.handles.guest import Guests
 from pytest_pveha.handles.node import ClockOffset
 from pytest_pveha.handles.replication import Replication
-from pytest_pveha.observe.replication import synced
+from pytest_pveha.observe.replication import synced, too_rare
 from pytest_pveha.readiness.checks import CHECKS
 from pytest_pveha.scenario.replicated_guests import replicas_on
 from tests.sim.api_kit import FIRST, PlayedApi
@@ -84,3 +84,23 @@ def test_jobs_are_triggered_once_and_each_replica_has_its_own_time(schedule: str
     assert typed == ["101-0", "101-1"]
     epoch = world.replication.copies[101, "pve2"].epoch
     assert replicas.last_sync("vm:101", "pve2") == epoch == replicas.last_sync("vm:101", "pve3") - 50
+
+
+@pytest.mark.parametrize(
+    ("schedules", "rpo", "late"),
+    [
+        (("*/30",), 120, True),
+        (("*/15", "daily"), 899, True),
+        (("*/15", "daily"), 900, False),  # neither the second replica nor the last run's 4 s count
+    ],
+)
+def test_a_spared_guest_is_judged_by_its_best_schedule(schedules: tuple[str, ...], rpo: int, late: bool) -> None:
+    jobs = [{"guest": "vm:101", "target": f"pve{number}", "schedule": text} for number, text in enumerate(schedules, 2)]
+    world = small_site(
+        storages=[{"name": "tank", "kind": "zfs"}],
+        guests=[{"vmid": 101, "name": "svc1", "node": "pve1", "storage": "tank"}],
+        replication=jobs,
+    )
+    node = fake_node("pve1", clock_offset=ClockOffset(0.0, 0.0))
+    observer = observer_of(world, FIRST, nodes=[node], replica_rpo={"vm:101": rpo})
+    assert list(too_rare(observer, replicas_on(observer.site, Guests([FIRST]), [node]))) == [FIRST] * late
