@@ -83,7 +83,7 @@ def _part_of(node: str, test: SuiteTest, kinds: set[str], scene: PlanScene, osds
         return _beside(ceph=CephLoss(osds=frozenset(osds_on(node)[:1])))
     if CephNetworkCut.kind in kinds:
         public = test.params.get("network") == "public"
-        guests = frozenset(guest.id for guest in scene.guests if public and guest.node == node and guest.ha)
+        guests = frozenset(guest.id for guest in scene.guests if public and guest.node == node)
         return _beside(ceph=CephLoss(osds=frozenset(osds_on(node))), guests=GuestLoss(down=guests))
     return NOTHING
 

@@ -1,0 +1,24 @@
+"""A plan asks the interlock about the same guests as the run."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_pveha.faults.ceph import CephNetworkCut
+from pytest_pveha.planning.reaches import ways
+from pytest_pveha.run.plan import PlanScene, Resident
+from pytest_pveha.scenario.destructive_marker import Declared
+from pytest_pveha.selection.suite_test import Pin
+
+
+@pytest.mark.parametrize(("network", "down"), [("public", {"vm:101", "vm:102"}), ("cluster", set())])
+def test_a_cut_of_cephs_public_network_reaches_guests_without_ha(network, down):
+    guests = (
+        Resident("vm:101", "shop", "pve1", ha=True),
+        Resident("vm:102", "build", "pve1", ha=False),
+        Resident("vm:103", "wiki", "pve2", ha=True),
+    )
+    scene = PlanScene("prod1", ("pve1", "pve2"), guests, connected=True)
+    test = SimpleNamespace(declared=Declared(breaks=(CephNetworkCut.kind,)), params={"network": network}, pin=Pin())
+    ((reach,),) = ways(test, ["pve1"], scene, lambda node: [0])
+    assert reach.guests.down == down
