@@ -99,7 +99,9 @@ class Pace:
         rounds = ceil(len(self.managed.intersection(moves)) / self.workers)
         transfer = migration_time([self.memory.get(sid, 0) for sid in moves], self.link, self.limit, self.workers)
         live = max(transfer + BATCH * bool(rounds), BATCH * rounds)  # HA's rounds pass during others' transfers
-        return 2 * (live + RESTARTS * ceil(len(stops) / self.workers) + AROUND_MOVES * bool(moves or stops))
+        beside = -len(moves) % self.workers  # so many stops fill up the last batch of migrations
+        later, restarts = (RESTARTS * ceil(len(some) / self.workers) for some in (stops[beside:], stops))
+        return 2 * (max(live + later, restarts) + AROUND_MOVES * bool(moves or stops))
 
     def added(self, test: Breaks, marked: float, among: Sequence[str] = ()) -> float:
         """Return the seconds to add to those of the test's mark. They are negative where nodes boot faster.

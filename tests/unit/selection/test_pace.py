@@ -74,6 +74,15 @@ def test_an_evacuation_transfers_only_what_migrates_and_waits_for_ha_only_if_it_
     assert pace.evacuation([], ["vm:1"]) == 150
 
 
+@pytest.mark.parametrize(
+    ("memory", "stops", "workers", "one_way"),
+    [(100, 3, 4, 135), (100, 4, 4, 135 + 45), (100, 1, 1, 135 + 45), (1, 1, 4, 45)],
+)
+def test_stops_share_a_batch_with_the_last_migrations(memory: int, stops: int, workers: int, one_way: int) -> None:
+    pace = Pace(memory={"vm:1": memory}, link=1, workers=workers, managed=frozenset({"vm:1"}))
+    assert pace.evacuation(["vm:1"], [f"ct:{200 + n}" for n in range(stops)]) == 2 * (one_way + 30)
+
+
 def test_an_emptied_node_waits_only_for_the_replicas_of_test_guests() -> None:
     pace = Pace({"n1": 130, "n2": 130}, replicating=frozenset({"n1", "n2"}), own_replicating=frozenset({"n2"}))
     test = marked("power-cut", ROLE)
