@@ -82,9 +82,9 @@ def _part_of(node: str, test: SuiteTest, kinds: set[str], scene: PlanScene, osds
     if kinds & {OsdKilled.kind, OsdLost.kind}:
         return _beside(ceph=CephLoss(osds=frozenset(osds_on(node)[:1])))
     if CephNetworkCut.kind in kinds:
-        public = test.params.get("network") == "public"
-        guests = frozenset(guest.id for guest in scene.guests if public and guest.node == node)
-        return _beside(ceph=CephLoss(osds=frozenset(osds_on(node))), guests=GuestLoss(down=guests))
+        cut_off = frozenset([node] if test.params.get("network") == "public" else [])
+        guests = frozenset(guest.id for guest in scene.guests if guest.node in cut_off)
+        return _beside(ceph=CephLoss(osds=frozenset(osds_on(node)), mons=cut_off), guests=GuestLoss(down=guests))
     return NOTHING
 
 

@@ -1,4 +1,4 @@
-"""A plan asks the interlock about the same guests as the run."""
+"""A plan asks the interlock about the same losses as the run."""
 
 from types import SimpleNamespace
 
@@ -11,8 +11,10 @@ from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.selection.suite_test import Pin
 
 
-@pytest.mark.parametrize(("network", "down"), [("public", {"vm:101", "vm:102"}), ("cluster", set())])
-def test_a_cut_of_cephs_public_network_reaches_guests_without_ha(network, down):
+@pytest.mark.parametrize(
+    ("network", "down", "mons"), [("public", {"vm:101", "vm:102"}, {"pve1"}), ("cluster", set(), set())]
+)
+def test_a_cut_of_cephs_public_network_reaches_the_mon_and_guests_without_ha(network, down, mons):
     guests = (
         Resident("vm:101", "shop", "pve1", ha=True),
         Resident("vm:102", "build", "pve1", ha=False),
@@ -21,4 +23,4 @@ def test_a_cut_of_cephs_public_network_reaches_guests_without_ha(network, down):
     scene = PlanScene("prod1", ("pve1", "pve2"), guests, connected=True)
     test = SimpleNamespace(declared=Declared(breaks=(CephNetworkCut.kind,)), params={"network": network}, pin=Pin())
     ((reach,),) = ways(test, ["pve1"], scene, lambda node: [0])
-    assert reach.guests.down == down
+    assert (reach.guests.down, reach.ceph.mons) == (down, mons)
