@@ -17,6 +17,7 @@ NO_MIGRATION: Final = "Not every guest was seen to migrate before the reboot."
 NO_POWER_CUT: Final = "The node was isolated; no power was cut."
 NO_CONTENT: Final = "No check of the restored content is on record."
 NO_FAILBACK: Final = "No guest moved back."
+NO_RECOVERY: Final = "No guest's recovery was measured."
 
 _OF_CONTENT: Final = frozenset({"same-content", "copy-command-failed"})
 """The checks that read a restored copy's data: a file's checksum, and the site's own command."""
@@ -52,8 +53,9 @@ def caveat(test: Mapping[str, Any]) -> str:
         return NO_CONTENT
     if stayed := [claim for claim in claims("stopped_by_policy", "not_moved") if claim["high"] != 0]:
         return STOPPED if any(claim["low"] for claim in stayed) else NO_MIGRATION
-    if name == "test_failback" and not any(claim["low"] for claim in claims("moves")):
-        return NO_FAILBACK
-    if name == "test_power_loss_of_one_node" and "isolation" in test.get("means", ()):
-        return NO_POWER_CUT
-    return ""
+    applies = {
+        NO_RECOVERY: {claim["verdict"] for claim in claims("recovery_time")} == {"not proven"},
+        NO_FAILBACK: name == "test_failback" and not any(claim["low"] for claim in claims("moves")),
+        NO_POWER_CUT: name == "test_power_loss_of_one_node" and "isolation" in test.get("means", ()),
+    }
+    return " ".join(filter(applies.get, applies))

@@ -15,7 +15,7 @@ from typing import Any, Final, Protocol
 
 from pytest_pveha.judge import recorded
 from pytest_pveha.judge.caveats import content_checked
-from pytest_pveha.judge.claims import ClaimVerdict
+from pytest_pveha.judge.claims import LEFT_DOWN, ClaimVerdict
 from pytest_pveha.judge.coverage import earlier_proofs
 from pytest_pveha.judge.records import Facts, TestFacts, mapping, strings
 from pytest_pveha.judge.rules import SINCE
@@ -63,6 +63,8 @@ class Requirement:
     not_about: tuple[str, ...] = ()
     """Phases of a recovery. A test that failed only because one of them made a guest late is a warning here, if
     another requirement is rejected for that."""
+    needs_recovery: bool = False
+    """Whether its tests prove nothing if all guests that they hit stayed down."""
 
 
 _FENCING = tuple(
@@ -113,6 +115,7 @@ REQUIREMENTS: Final = (
             "quorum/test_partition.py::test_minority_stops_before_majority_starts",
         ),
         not_about=_GUESTS_OWN,
+        needs_recovery=True,
     ),
     Requirement(
         "clean-failure",
@@ -160,6 +163,7 @@ REQUIREMENTS: Final = (
         "Guests fail over and back as their rules say",
         ("nodes/test_power_loss.py", "nodes/test_failback.py"),
         not_about=_ANY_PHASE,
+        needs_recovery=True,
     ),
     Requirement(
         "quorum",
@@ -342,6 +346,7 @@ def _answer(
         *((test.verdict, f"{_short(test.id)}: {test.reason}") for test in failed),
         *((NOT_PROVEN, f"{_short(test.id)} is waived") for test in judged.values() if test.verdict == "waived"),
         *((NOT_PROVEN, finding.text) for finding in untold),
+        *((NOT_PROVEN, why) for why in _unrecovered(requirement, judged)),
         *((NOT_PROVEN, _why_absent(path, left_out)) for path in _absent(requirement, rows)),
         *((NOT_PROVEN, f"{_short(name)}: {why}") for name, why in _missed(requirement, left_out, judged)),
         *((NOT_PROVEN, why) for why in _without_result(requirement, judged, tests, facts)),
@@ -457,6 +462,14 @@ def _unmeasured(requirement: Requirement, ran: Mapping[str, Judged], facts: Fact
         claims = [claim for name in requirement.measured_by for claim in test.claims if claim.measure == name]
         if test.verdict == "accepted" and claims and all(claim.measured is None for claim in claims):
             yield f"{_short(test.id)} measured no writes during a rebuild: {in_words(claims[0].findings)}"
+
+
+def _unrecovered(requirement: Requirement, ran: Mapping[str, Judged]) -> Iterator[str]:
+    """Yield that no guest failed over, if all of them waited for their nodes."""
+    claims = [claim for test in ran.values() for claim in test.claims if claim.measure == "recovery_time"]
+    waited = [claim.subject for claim in claims if any(found.code == LEFT_DOWN.name for found in claim.findings)]
+    if requirement.needs_recovery and waited and len(waited) == len(claims):
+        yield f"no guest failed over: {', '.join(sorted(set(waited)))} stayed down, as consent.stay_down allows"
 
 
 def _unread(ran: Mapping[str, Judged], facts: Facts) -> Iterator[str]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import lzma
 import tomllib
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -13,7 +13,9 @@ from typing import Any
 import pytest
 
 from pytest_pveha.history.samples import NODE_BOOT, samples
+from pytest_pveha.judge import caveats, classic
 from pytest_pveha.judge.records import gather
+from pytest_pveha.judge.requirements import REQUIREMENTS, answers
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.record.journal import Line, read
 
@@ -133,6 +135,24 @@ def test_the_rest_of_a_fault_is_no_part_of_a_boot() -> None:
     lines = journal("4c3192e8")
     found = samples(gather(lines), lines, judge(lines).to_json()["tests"])
     assert 20 < max(one.high for one in found if one.of == NODE_BOOT) < 60
+
+
+@pytest.mark.parametrize(
+    ("name", "shown", "note"), [("0ab8f284", "accepted", ""), ("f7ff943c", caveats.IN_PART, caveats.NO_RECOVERY)]
+)
+def test_a_power_cut_is_green_only_if_a_guest_recovered(name: str, shown: str, note: str) -> None:
+    (cut,) = (one for one in classic.results(judged(name).tests.values()) if one.classic.id == "power-cut")
+    assert (cut.shown, cut.note) == (shown, note)
+
+
+@pytest.mark.parametrize(("name", "verdict"), [("0ab8f284", "accepted"), ("f7ff943c", "not proven")])
+def test_guests_that_stay_down_prove_no_failover(name: str, verdict: str) -> None:
+    """The statements are asked as if these power losses were all of their tests."""
+    lines = journal(name)
+    whole = gather([replace(lines[0], data={**lines[0].data, "not_selected": []}), *lines[1:]])
+    asked = [one for one in REQUIREMENTS if one.id in ("restart-delay", "hard-failure", "failover-failback")]
+    table = [replace(one, tests=("nodes/test_power_loss.py",)) for one in asked]
+    assert [one.verdict for one in answers(judge(lines).tests, whole, table)] == [verdict, "accepted", verdict]
 
 
 def test_spared_guests_only_migrated() -> None:
