@@ -38,6 +38,8 @@ def rehearsal(written: Mapping[str, Any], simulator: Mapping[str, Any] | None) -
         block["bmcs"] = [{"node": name, "state": "absent"} for name in without]
     if any("pdu" in node for node in nodes.values()):
         block["pdus"] = True
+        if without := [name for name, node in nodes.items() if "pdu" not in node]:
+            block["without_pdu"] = without
     if any("operator" in place for place in (*nodes.values(), *written.get("switches", {}).values())):
         block["operator"] = {}
     site = {**written["site"], "name": f"{written['site']['name'][: _LONGEST - len(_SUFFIX)]}{_SUFFIX}"}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Literal, NamedTuple, Protocol
 
 from pytest_pveha.inventory.model import Inventory
-from pytest_pveha.inventory.simulated import simulated_bmc
+from pytest_pveha.inventory.simulated import simulated_bmc, simulates_pdu
 
 Means = Literal["bmc", "pdu", "operator", "none"]
 
@@ -44,6 +44,6 @@ def controls(inventory: Inventory) -> dict[str, Controls]:
         bmc, pdu, operator = node.bmc is not None, node.pdu is not None, node.operator is not None
         if simulator is not None:
             bmc = bmc or not (pdu or operator or simulated_bmc(simulator, name).state == "absent")
-            pdu, operator = pdu or simulator.pdus, operator or simulator.operator is not None
+            pdu, operator = pdu or simulates_pdu(simulator, name), operator or simulator.operator is not None
         found[name] = Controls(bmc, pdu, operator)
     return found

@@ -134,6 +134,8 @@ def known_names(inventory: Inventory) -> Iterator[InventoryFinding]:
         yield from _known(("simulator", "way_through"), inventory.simulator.way_through, nodes, "node", "nodes")
         for index, bmc in enumerate(inventory.simulator.bmcs):
             yield from _known(("simulator", "bmcs", index, "node"), bmc.node, nodes, "node", "nodes")
+        for index, name in enumerate(inventory.simulator.without_pdu):
+            yield from _known(("simulator", "without_pdu", index), name, nodes, "node", "nodes")
         yield from _rooms_of_paths(inventory, inventory.simulator)
         yield from _simulated_affinities(inventory.simulator, nodes, guests)
 

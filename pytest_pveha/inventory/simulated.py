@@ -251,6 +251,8 @@ class Simulator(Block):
     """Speed of each migration, per second. A lower one shows as the datacenter's ``bwlimit``."""
     pdus: bool = False
     """Every node has a PDU that the run can switch."""
+    without_pdu: tuple[NodeName, ...] = ()
+    """Nodes that `pdus` leaves out."""
     operator: SimulatedOperator | None = None
     """A person at the rack who pulls cords when asked."""
     token_lacks: tuple[Word, ...] = ()
@@ -439,6 +441,11 @@ def simulated_bmc(simulator: Simulator, node: str) -> SimulatedBmc:
     """Return how that node's BMC behaves: its own entry, else the one for all."""
     entries = {entry.node: entry for entry in simulator.bmcs}
     return entries.get(node) or entries.get(None) or SimulatedBmc()
+
+
+def simulates_pdu(simulator: Simulator, node: str) -> bool:
+    """Return whether that node has outlets on the simulator's PDU."""
+    return simulator.pdus and node not in simulator.without_pdu
 
 
 def _ha_of(play: SimulatedGuest) -> dict[str, Any]:

@@ -26,7 +26,7 @@ from pytest_pveha.inventory import InventoryFile, simulator_spec
 from pytest_pveha.inventory.hardware import Operator, Switch
 from pytest_pveha.inventory.power import controls
 from pytest_pveha.inventory.rules import named_switches
-from pytest_pveha.inventory.simulated import served_probes, speaks_tls
+from pytest_pveha.inventory.simulated import served_probes, simulates_pdu, speaks_tls
 from pytest_pveha.inventory.storage import StorageFailover
 from pytest_pveha.inventory.workload import Probe
 from pytest_pveha.record.open_runs import open_runs
@@ -288,7 +288,7 @@ def _plays_bmc(inventory: InventoryFile, node: str) -> bool:
 def _plays_pdu(inventory: InventoryFile, node: str) -> bool:
     """Whether the simulator supplies the commands that switch that node's outlets."""
     simulator, pdu = inventory.model.simulator, inventory.model.nodes[node].pdu
-    return simulator is not None and simulator.pdus and (pdu is None or pdu.simulated)
+    return simulator is not None and simulates_pdu(simulator, node) and (pdu is None or pdu.simulated)
 
 
 def _bmc(inventory: InventoryFile, node: str, port: int, described: Mapping[str, Any], runtime: Path) -> dict[str, Any]:

@@ -79,9 +79,10 @@ def nights(site: Site, here: Place, preset: str) -> Iterator[Night]:
     done = _typed(here, "simulate", "simulate", REAL)
     assert done.returncode == 0, f"simulate: {done.output}"
     copy = YAML(typ="safe").load(here.folder / COPY)
+    outlets = {key: value for key, value in copy["simulator"].items() if key in ("pdus", "without_pdu")}
     for number in (1, 2):
         tonight = {"seed": site.seed + number - 1, "starts_at": f"2026-01-0{1 + number}T20:00:00Z"}
-        copy["simulator"] = {**site.simulator, **tonight, "pdus": bool(site.outlets)}
+        copy["simulator"] = {**site.simulator, **tonight, **outlets}
         copy |= {name: block for name, block in site.blocks.items() if name not in copy}
         (here.folder / COPY).write_text(json.dumps(copy, indent=1, default=lambda moment: moment.isoformat()))
         with chdir(here.folder):  # `pveha run` would become a new interpreter, which isn't warm

@@ -39,6 +39,16 @@ def test_a_long_name_stays_valid() -> None:
     assert len(rehearsal(written, None)["site"]["name"]) == 63
 
 
+def test_only_nodes_with_a_pdu_have_one_in_the_copy() -> None:
+    written = by_id(data_of(EXAMPLE))
+    for node in written["nodes"].values():
+        node.pop("pdu", None)
+    written["nodes"]["pve2"]["pdu"] = {"off": ["true"], "on": ["true"]}
+    text = YamlText(Draft(rehearsal(written, None))).inventory(["a copy"])
+    copy = load(Path("copy.yml"), text.encode()).model
+    assert [name for name, has in controls(copy).items() if has.pdu] == ["pve2"]
+
+
 def test_only_nodes_with_a_bmc_have_one_in_the_copy() -> None:
     written = by_id(data_of(EXAMPLE))
     written["nodes"]["pve1"].pop("bmc")
