@@ -466,9 +466,11 @@ def _unmeasured(requirement: Requirement, ran: Mapping[str, Judged], facts: Fact
 
 def _unrecovered(requirement: Requirement, ran: Mapping[str, Judged]) -> Iterator[str]:
     """Yield that no guest failed over, if all of them waited for their nodes."""
+    if not requirement.needs_recovery:
+        return
     claims = [claim for test in ran.values() for claim in test.claims if claim.measure == "recovery_time"]
     waited = [claim.subject for claim in claims if any(found.code == LEFT_DOWN.name for found in claim.findings)]
-    if requirement.needs_recovery and waited and len(waited) == len(claims):
+    if waited and len(waited) == len(claims):
         yield f"no guest failed over: {', '.join(sorted(set(waited)))} stayed down, as consent.stay_down allows"
 
 

@@ -54,6 +54,7 @@ class Had:
     reason: str = "so it was"
     findings: tuple[Finding, ...] = ()
     means: tuple[str, ...] = ()
+    claims: tuple[()] = ()
 
 
 ONE = "suites/a/test_x.py::test_one"
