@@ -64,7 +64,7 @@ class Requirement:
     """Phases of a recovery. A test that failed only because one of them made a guest late is a warning here, if
     another requirement is rejected for that."""
     needs_recovery: bool = False
-    """Whether its tests prove nothing if all guests that they hit stayed down."""
+    """Whether at least one guest must have recovered in its tests."""
 
 
 _FENCING = tuple(
@@ -465,7 +465,7 @@ def _unmeasured(requirement: Requirement, ran: Mapping[str, Judged], facts: Fact
 
 
 def _unrecovered(requirement: Requirement, ran: Mapping[str, Judged]) -> Iterator[str]:
-    """Yield that no guest failed over, if all of them waited for their nodes."""
+    """Yield a reason if every guest stayed down until its node was back."""
     if not requirement.needs_recovery:
         return
     claims = [claim for test in ran.values() for claim in test.claims if claim.measure == "recovery_time"]

@@ -147,7 +147,7 @@ def test_a_power_cut_is_green_only_if_a_guest_recovered(name: str, shown: str, n
 
 @pytest.mark.parametrize(("name", "verdict"), [("0ab8f284", "accepted"), ("f7ff943c", "not proven")])
 def test_guests_that_stay_down_prove_no_failover(name: str, verdict: str) -> None:
-    """The statements are asked as if these power losses were all of their tests."""
+    """Only the power losses count here, so a missing test can't be the cause."""
     lines = journal(name)
     whole = gather([replace(lines[0], data={**lines[0].data, "not_selected": []}), *lines[1:]])
     asked = [one for one in REQUIREMENTS if one.id in ("restart-delay", "hard-failure", "failover-failback")]
