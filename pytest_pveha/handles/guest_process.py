@@ -62,7 +62,8 @@ def unconnected(node: Node, deadline: Deadline | None = None) -> frozenset[str]:
     cards = _read(node, deadline)
     names = frozenset(name for name, connected in _connected(cards).items() if not connected)
     masters = {link["master"] for link in cards}
-    if "ovs-system" in masters:  # Open vSwitch's bridges show no ports here, because this link has them all
+    has_open_vswitch = "ovs-system" in masters or "ovs-netdev" in names  # its datapath in the kernel, or in user space
+    if has_open_vswitch:  # its bridges show no ports here
         return names.intersection(masters)
     return names
 

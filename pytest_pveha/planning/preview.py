@@ -707,9 +707,16 @@ def _lasting(
     return lasting
 
 
+def _unrecorded(run: Run) -> Observer:
+    """Return an observer that writes no journal, and doesn't wait again for a Ceph that the run has seen settle."""
+    observer = Observer(run.site, lambda kind, data: None)
+    observer.ceph_memory = run.observer.ceph_memory
+    return observer
+
+
 def before_a_test(run: Run) -> Knowledge:
     """Return what decides about the test that is about to begin."""
-    observer, scene = Observer(run.site, lambda kind, data: None), found_scene(run.declared, run.found_by_test)
+    observer, scene = _unrecorded(run), found_scene(run.declared, run.found_by_test)
     known = _learn(run.declared, run.asked.history, observer, scene, run.guard.gate, run.guard.terms)
     return replace(known, predicts=lambda prediction: (), running=True)
 
@@ -722,7 +729,7 @@ def foresee(
     Raises:
         SiteError: the site doesn't respond.
     """
-    inventory, history, observer = run.declared, run.asked.history, Observer(run.site, lambda kind, data: None)
+    inventory, history, observer = run.declared, run.asked.history, _unrecorded(run)
     scene = with_ceph(live_scene(run.site), observer, tests)
     known = replace(_learn(inventory, history, observer, scene, run.guard.gate), keep_going=keep_going)
     document = plan(inventory, scene, run.asked.scope, _subjects(tests, known))

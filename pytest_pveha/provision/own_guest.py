@@ -18,8 +18,8 @@ PORT: Final = 7
 TAG: Final = "pveha-test"
 MARK: Final = "Test guest of pytest-pveha"
 """How the description of every run's test guests begins."""
-CONTENT_FILE: Final = "/var/tmp/pveha-content"
-"""The ``checksum_file`` for the restore of a test guest."""
+CONTENT_FILE: Final = "/var/pveha-content"
+"""The ``checksum_file`` for the restore of a test guest. vzdump leaves a container's /tmp and /var/tmp out."""
 
 
 def backup_changes(settings: Mapping[str, str], *, included: bool) -> dict[str, str]:

@@ -105,6 +105,8 @@ class _Removal:
         self._awaited: dict[str, RecentTask] = {}
         self._crm_rounds: set[float] = set()
         self._sending = progress.Replications()
+        self._doomed: set[str] = set()
+        """The volumes that ``destroy`` should free. If it can't, it only warns (qemu-server 9.2.6, destroy_vm)."""
 
     def advance(self, _: Observer) -> Answer:
         """Take the next step of each guest; return whether all are gone."""
@@ -267,6 +269,7 @@ class _Removal:
             listed = [one.id for one in volumes_at(self._site, guest.storage, holder) if str(one.owner) == guest.number]
             if strays := [one for one in listed if _created(guest, one) and (holder != node or one not in named)]:
                 return _Step(holder, tuple(("pvesm", "free", volume) for volume in strays))
+        self._doomed.update(owned)
         needed = {
             ("unlock",): "lock" in settings,
             ("set", "--protection=0"): settings.get("protection") == "1",
@@ -292,7 +295,11 @@ class _Removal:
                 continue
             if volume.is_backup:
                 yield from _delete_backup(site, volume, guest.mark(self._run_id))
-            elif guest.number not in taken:
+            elif guest.number in taken:
+                continue
+            elif volume.id in self._doomed:
+                yield from _free(site, volume, "disk")
+            else:
                 yield f"The volume {volume.id} on {volume.node} was left: nothing shows that this run created it."
 
 
@@ -303,14 +310,19 @@ def _delete_backup(site: Site, backup: Volume, mark: str) -> list[str]:
             return []
     except SiteError as error:
         return [f"The backup {backup.id} was left, because we can't tell whether it is a test guest's: {error}"]
+    return _free(site, backup, "backup")
+
+
+def _free(site: Site, volume: Volume, kind: str) -> list[str]:
+    """Delete a test guest's disk or backup. Return a sentence if it stays."""
     try:
-        site.nodes[backup.node].act(site.clock.deadline(LISTING), "pvesm", "free", backup.id)
-        if backup not in volumes_at(site, backup.id.partition(":")[0], backup.node):
+        site.nodes[volume.node].act(site.clock.deadline(LISTING), "pvesm", "free", volume.id)
+        if volume not in volumes_at(site, volume.id.partition(":")[0], volume.node):
             return []
         why = "it is still listed"  # pvesm doesn't end with the task's status (pve-storage 9.1.7, CLI/pvesm.pm)
     except SiteError as error:
         why = str(error)
-    return [f"The test guest's backup {backup.id} was left; delete it on its storage. Our attempt failed: {why}"]
+    return [f"The test guest's {kind} {volume.id} was left; delete it on its storage. Our attempt failed: {why}"]
 
 
 def _created(guest: OwnGuest, volume: str) -> bool:

@@ -9,6 +9,7 @@ from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple, Self
 
+from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.guest_system import checksum
 from pytest_pveha.provision import creation
 from pytest_pveha.provision.batches import ASKING, Command, flags
@@ -140,7 +141,11 @@ def _restore(bench: Bench, backups: Mapping[Twin, _Backup]) -> Iterator[tuple[Tw
 def _compared(bench: Bench, copy: Twin, content: str) -> Result:
     if why := bench.silence(copy.guest, copy.node):
         return Result(Trial.FAILED, f"after its restore, {why}")
-    if _content(bench, copy) != content:
+    try:
+        restored = _content(bench, copy)
+    except SiteError as error:
+        return Result(Trial.UNKNOWN, f"its restored {CONTENT_FILE} can't be read: {error}")
+    if restored != content:
         return Result(Trial.FAILED, f"its restored {CONTENT_FILE} has another content")
     return PASSED
 

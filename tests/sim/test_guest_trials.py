@@ -10,18 +10,20 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.errors import PreflightRefused, SiteError
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.inventory import load
 from pytest_pveha.moves.changes import left_in
 from pytest_pveha.moves.open_changes import OpenChanges
 from pytest_pveha.moves.undo import remove_test_guests
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.provision.own_guest import CONTENT_FILE
 from pytest_pveha.record.kinds import Trial
 from pytest_pveha.run.run_plan import Staging
 from pytest_pveha.run.stage import Stage
 from pytest_pveha.sim.defects.site import Site
 from pytest_pveha.sim.world.configs import config_of
+from pytest_pveha.trials import backup
 from pytest_pveha.trials.backup import BackupTrial
 from pytest_pveha.trials.bench import Bench
 from pytest_pveha.trials.hardware import MOST_VMS, HardwareTrial
@@ -199,6 +201,38 @@ def test_backup_takes_tpm_iothread_and_a_container():
     assert [(one.outcome, one.guests) for one in results] == [("passed", ["vm:101", "vm:102"]), ("passed", ["ct:103"])]
     running, config = saved[0]
     assert (running, "tpmstate0" in config, "iothread=1" in config["scsi0"]) == (True, True, True)
+
+
+def test_the_content_of_a_test_guest_lies_where_vzdump_saves_it():
+    assert not CONTENT_FILE.startswith(("/tmp/", "/var/tmp/", "/var/run/"))  # vzdump(1), --stdexcludes
+
+
+def test_a_copy_that_cannot_be_read_hides_no_other_result(monkeypatch):
+    usual = backup._content
+
+    def content(bench, twin):
+        if twin.guest.is_vm and not twin.has_booted:
+            raise SiteError("sha256sum failed")
+        return usual(bench, twin)
+
+    monkeypatch.setattr(backup, "_content", content)
+    outcomes = {one.guests[0]: one.outcome for one in Tried({}, CONTAINER).prove(BackupTrial)}
+    assert outcomes == {"vm:101": "unknown", "ct:102": "passed"}
+
+
+def test_a_disk_that_outlives_its_test_guest_is_freed(monkeypatch):
+    tried = Tried({})
+    restores = tried.world.restores
+    usual, before = restores._destroyed, dict(restores.volumes)
+
+    def keeping_disks(*given):
+        disks = dict(restores.volumes)
+        usual(*given)
+        restores.volumes.update(disks)
+
+    monkeypatch.setattr(restores, "_destroyed", keeping_disks)
+    tried.prove()
+    assert restores.volumes == before
 
 
 def _cannot_write_afterwards(tried):

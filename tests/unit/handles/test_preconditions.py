@@ -50,3 +50,9 @@ def test_only_a_bridge_with_nothing_but_guests_is_unconnected(uplinks_master: st
         "5: tap101i1: <UP,LOWER_UP> mtu 1500 master vmbr1\n"
     )
     assert unconnected(fake(Node, command=links)) & {"vmbr0", "vmbr1"} == {"vmbr1"}
+
+
+def test_a_bridge_of_open_vswitch_in_user_space_is_not_called_unconnected() -> None:
+    names = enumerate(["eth3", "ovs-netdev", "vmbr1"])
+    text = "".join(f"{n}: {name}: <BROADCAST,UP,LOWER_UP> mtu 1500 qdisc noqueue state UP\n" for n, name in names)
+    assert "vmbr1" not in unconnected(fake(Node, command=text))
