@@ -1,9 +1,11 @@
 # pveha-frames 1
-# Finds out which other test guests this one hears on each NIC, and with frames of which size. It uses no IP address.
+# Finds out which other test guests this one hears on each NIC, and with frames of which size. It has no IP address.
 #
-#   send FILE ROUNDS MAC/MTU...   sends from these NICs once a second in the background, and keeps FILE up to date
-#   report FILE                   prints "rounds COUNT", and "heard OWN_MAC OTHER_MAC BYTES" with the largest payload
+#   send FILE ROUNDS MAC/MTU[/IP...]...   sends from these NICs once a second in the background, and updates FILE
+#   report FILE                           prints "rounds COUNT", "heard OWN_MAC OTHER_MAC BYTES" with the largest
+#                                         payload, and "answered OWN_MAC IP"
 #
+# A NIC that hears nobody asks for its IPs with ARP probes. They come from 0.0.0.0, and change no ARP cache (RFC 5227).
 # A small frame is broadcast, as ARP does. A full one goes only to who was heard, so that no other guest gets it.
 # A test guest has only those modules of Perl that guest_agent.pl loads.
 use strict;
@@ -13,6 +15,9 @@ use Time::HiRes ();
 
 my $AF_PACKET = 17;
 my $ETHER_TYPE = 0x88b5;    # for local experiments (linux/if_ether.h, ETH_P_802_EX1)
+my $ARP_TYPE = 0x0806;
+my $ARP = 'n n C C n a6 a4 a6 a4';    # two types, two lengths, the operation, sender and target (RFC 826)
+my $QUIET_ROUNDS = 10;
 my $ADDRESS = 'S n i S C C a6 x2';    # struct sockaddr_ll of packet(7)
 my ($MARK, $SMALL, $EVERYBODY) = ('pytest-pveha network trial', 64, "\xff" x 6);
 
@@ -30,13 +35,13 @@ sub store {
 }
 
 sub address {
-    my ($nic, $mac) = @_;
-    return pack $ADDRESS, $AF_PACKET, $ETHER_TYPE, $nic->{index}, 0, 0, length $mac, $mac;
+    my ($nic, $mac, $type) = @_;
+    return pack $ADDRESS, $AF_PACKET, $type // $ETHER_TYPE, $nic->{index}, 0, 0, length $mac, $mac;
 }
 
 # The kernel numbers NICs by their PCI slots, so only the MAC address tells which is which.
 sub open_nic {
-    my ($mac, $mtu) = @_;
+    my ($mac, $mtu, @gateways) = @_;
     my ($path) = grep { content($_) eq lc "$mac\n" } glob '/sys/class/net/*/address';
     my ($name) = ($path // die "no NIC has the address $mac\n") =~ m{([^/]+)/address};
     my $no_ipv6 = "/proc/sys/net/ipv6/conf/$name/disable_ipv6";
@@ -45,7 +50,28 @@ sub open_nic {
     my $nic = { mac => $mac, mtu => $mtu, index => 0 + content("/sys/class/net/$name/ifindex"), heard => {} };
     socket $nic->{socket}, $AF_PACKET, SOCK_DGRAM, 0 or die "socket: $!\n";
     bind $nic->{socket}, address($nic, '') or die "$name: $!\n";
+    socket $nic->{arp}, $AF_PACKET, SOCK_DGRAM, 0 or die "socket: $!\n";
+    bind $nic->{arp}, address($nic, '', $ARP_TYPE) or die "$name: $!\n";
+    $nic->{answered} = { map { $_ => 0 } @gateways };
     return $nic;
+}
+
+sub send_probes {
+    my ($nic) = @_;
+    return if %{ $nic->{heard} };
+    my $own = pack 'H*', $nic->{mac} =~ s/://gr;
+    for my $gateway (grep { !$nic->{answered}{$_} } keys %{ $nic->{answered} }) {
+        my $probe = pack $ARP, 1, 0x0800, 6, 4, 1, $own, '', '', pack 'C4', split /\./, $gateway;
+        send $nic->{arp}, $probe, MSG_DONTWAIT, address($nic, $EVERYBODY, $ARP_TYPE);
+    }
+}
+
+sub receive_answers {
+    my ($nic) = @_;
+    while (recv $nic->{arp}, my $payload, 64, MSG_DONTWAIT) {
+        my $sender = sprintf '%vd', (unpack $ARP, $payload)[6] // '';
+        $nic->{answered}{$sender} = 1 if exists $nic->{answered}{$sender};
+    }
 }
 
 sub send_frames {
@@ -70,6 +96,7 @@ sub keep_report {
         for my $other (sort keys %{ $nic->{heard} }) {
             $report .= sprintf "heard %s %0*v2X %d\n", $nic->{mac}, ':', $other, $nic->{heard}{$other};
         }
+        $report .= "answered $nic->{mac} $_\n" for grep { $nic->{answered}{$_} } sort keys %{ $nic->{answered} };
     }
     store("$path.new", $report);
     rename "$path.new", $path or die "$path: $!\n";
@@ -83,9 +110,13 @@ sub exchange {
     open $_, '>', '/dev/null' for \*STDOUT, \*STDERR;
     for my $round (1 .. $rounds) {
         send_frames($_) for @nics;
+        if ($round > $QUIET_ROUNDS) {
+            send_probes($_) for @nics;
+        }
         for (1 .. 10) {    # a socket's buffer holds only a few jumbo frames
             Time::HiRes::sleep(0.1);
             receive_frames($_) for @nics;
+            receive_answers($_) for @nics;
         }
         keep_report($path, $round, @nics);
     }

@@ -33,6 +33,7 @@ _USUAL: Final = 60.0
 _REPORT: Final = "/tmp/pveha-frames"
 _ROUNDS: Final = re.compile(r"rounds (\d+)\n")
 _HEARD: Final = re.compile(r"^heard (\S+) (\S+) (\d+)$", re.MULTILINE)
+_ANSWERED: Final = re.compile(r"^answered (\S+) (\S+)$", re.MULTILINE)
 
 
 @dataclass(frozen=True)
@@ -56,6 +57,8 @@ class NetworkTrial(PlannedTrial):
         for network in self.announced:
             macs = ", ".join(f"{port.mac} on {node}" for node, port in network.ports.items())
             lines.append(f"{network.link}, MTU {network.mtu}: {macs}")
+        if any(network.meant_to_span for network in self.announced):
+            lines.append("in a VLAN that stays silent, it asks for the guests' gateway by ARP")
         return lines
 
     def seconds(self, node: str | None = None) -> float:
@@ -81,6 +84,12 @@ def _in_turns(networks: Sequence[Network]) -> list[Sequence[Network]]:
     return [networks[first : first + NICS] for first in range(0, len(networks), NICS)]
 
 
+def _argument(network: Network, node: str) -> str:
+    """Return the node's NIC in that network as ``frames.pl`` takes it."""
+    port = network.ports[node]
+    return "/".join([port.mac, str(port.mtu), *network.gateways])
+
+
 class _Exchange:
     """One guest on each node with a NIC in each of these networks. What they report is added to ``hearing``."""
 
@@ -93,9 +102,9 @@ class _Exchange:
     def run(self) -> None:
         self._launch()
         for guest in self._present():
-            ports = [network.ports[guest.node] for network in self._networks_on(guest.node)]
+            nics = [_argument(network, guest.node) for network in self._networks_on(guest.node)]
             try:
-                self._program(guest, "send", _REPORT, str(_LONGEST), *(f"{port.mac}/{port.mtu}" for port in ports))
+                self._program(guest, "send", _REPORT, str(_LONGEST), *nics)
             except SiteError as error:
                 self._hearing.absent[guest.node] = str(error)
         heard = Condition("the test guests have listened to each other", self._listen)
@@ -134,6 +143,7 @@ class _Exchange:
         if (counted := _ROUNDS.match(report)) is None:
             raise ProtocolError(f"{guest.sid} reported {report[:80]!r}")
         self._hearing.sizes |= {(own, other): int(size) for own, other, size in _HEARD.findall(report)}
+        self._hearing.answers.update(_ANSWERED.findall(report))
         rounds = int(counted[1])
         return rounds - self._first_round.setdefault(guest.node, rounds)
 

@@ -22,6 +22,12 @@ class Hearing:
     """The MAC addresses of receiver and sender → the bytes of the largest payload."""
     absent: dict[str, str] = field(default_factory=dict)
     """Node → why no test guest took part there to the end."""
+    answers: set[tuple[str, str]] = field(default_factory=set)
+    """The MAC address of a test guest, and an IP address that has answered its ARP probe."""
+
+    def gateways(self, network: Network, node: str) -> list[str]:
+        """Return the network's likely gateways that respond on that node."""
+        return [address for address in network.gateways if (network.ports[node].mac, address) in self.answers]
 
     def nodes(self, network: Network) -> list[str]:
         """Return the nodes that took part."""
@@ -100,8 +106,16 @@ class _Case:
 
     def _silent(self, node: str, missed: Sequence[str], *, anywhere: bool) -> _Result:
         seen = f"frames don't pass between {node} and {', '.join(missed)}"
-        expected = [peer for peer in missed if anywhere or self._lacks_only_this_vlan(node, peer)]
-        return self._blame(node, missed, expected, seen, "the network may be routed, or filter new MAC addresses")
+        excuse = "the network may be routed, or filter new MAC addresses"
+        if anywhere:
+            return self._blame(node, missed, missed, seen, excuse)
+        home = next((peer for peer in missed if self._lacks_only_this_vlan(node, peer)), None)
+        if home is None or self.hearing.gateways(self.network, node):
+            return self._blame(node, missed, [], seen, excuse)
+        if lost := self.hearing.gateways(self.network, home):
+            return self._blame(node, missed, [home], f"{seen}, and {lost[0]} responds only on {home}", excuse)
+        doubt = self._blame(node, missed, [], seen, "no gateway shows whether the VLAN is routed, local or missing")
+        return doubt._replace(peer=home)
 
     def _at_full_size(self, node: str, others: Sequence[str]) -> _Result:
         mtu = self.network.mtu

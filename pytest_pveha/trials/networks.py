@@ -12,6 +12,7 @@ from pytest_pveha.handles import guest_process, ring_cards
 from pytest_pveha.handles.cluster import Rules
 from pytest_pveha.handles.guest_devices import Link, hardware
 from pytest_pveha.passes import one_pass
+from pytest_pveha.trials.gateways import likely_gateways
 from pytest_pveha.trials.survey import Survey
 
 
@@ -42,7 +43,9 @@ class Network:
     mtu_is_set: bool = False
     """Whether a guest's configuration names ``mtu``. Otherwise their systems may use less."""
     meant_to_span: bool = False
-    """Whether it is a VLAN whose guests HA may part, so that it can't be meant for one node."""
+    """Whether it is a VLAN whose guests all run on one node, though HA may part them."""
+    gateways: Collection[str] = ()
+    """For such a VLAN: the addresses that tell a routed network from one that the other nodes lack."""
 
     def limited_to(self, macs: Collection[str]) -> Network:
         """Return it without the ports that have other addresses."""
@@ -62,6 +65,7 @@ def networks_of(survey: Survey) -> list[Network]:
 class _Reading:
     def __init__(self, survey: Survey) -> None:
         site, state = survey.site, survey.facts.state
+        self._survey = survey
         self.hardware = {sid: hardware(config) for sid, config in survey.production.items()}
         self._homes = {sid: node for sid, node in state.running.items() if sid in self.hardware}
         self._cluster, self._allowed, self._rules = site.cluster.membership().cluster, survey.nodes, state.ha.rules
@@ -84,6 +88,8 @@ class _Reading:
             else:
                 ports[node] = Port(self._mac(node, link), min(mtu, bridged[node]))
         is_vlan = bool(link.vlan) or any(self._wiring[node].is_on_a_vlan(link.bridge) for node in guests.values())
+        on_one_node = len(set(guests.values())) == 1
+        meant_to_span = is_vlan and on_one_node and not _kept_together(self._rules, guests)
         return Network(
             link,
             mtu,
@@ -93,7 +99,8 @@ class _Reading:
             unplugged=[node for node in self._allowed if node not in bridged],
             left_out=left_out,
             mtu_is_set=any((link.bridge, mtu) in self.hardware[sid].mtus for sid in guests),
-            meant_to_span=is_vlan and not _kept_together(self._rules, guests),
+            meant_to_span=meant_to_span,
+            gateways=likely_gateways(self._survey, link, guests) if meant_to_span else (),
         )
 
     def _bridged(self, bridge: str) -> dict[str, int]:

@@ -37,3 +37,15 @@ def test_it_reports_who_is_heard_and_with_which_size(lab: Lab, tmp_path: Path) -
     eventually(lambda: int(report("deaf")[0].removeprefix("rounds ")) >= 5)
     assert report("one")[1:] == [f"heard {MACS['one']} {MACS['two']} 9000", f"heard {MACS['one']} {MACS['small']} 64"]
     assert report("deaf")[1:] == []
+
+
+def test_a_guest_that_hears_nobody_finds_its_gateway(lab: Lab, tmp_path: Path) -> None:
+    guest, router, mac, path = lab.namespace("alone"), lab.namespace("router"), MACS["one"], str(tmp_path / "report")
+    veth = ("type", "veth", "peer", "name", "eth0", "address", mac, "netns", guest)
+    tool("ip", "link", "add", "lan", "up", *veth, within=router)
+    tool("ip", "address", "add", "192.0.2.254/24", "dev", "lan", within=router)
+    tool("perl", PROGRAM, "send", path, "20", f"{mac}/1500/192.0.2.1/192.0.2.254", within=guest)
+
+    eventually(lambda: "answered" in tool("perl", PROGRAM, "report", path))
+    assert tool("perl", PROGRAM, "report", path).splitlines()[1:] == [f"answered {mac} 192.0.2.254"]
+    assert tool("ip", "-4", "neigh", within=router).strip() == ""

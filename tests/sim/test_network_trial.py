@@ -17,6 +17,7 @@ from pytest_pveha.sim.world.frames import Frames
 from pytest_pveha.trials import frames
 from pytest_pveha.trials.bench import TROUBLES, Bench
 from pytest_pveha.trials.frames import NetworkTrial
+from pytest_pveha.trials.hearing import lost_by_move
 from pytest_pveha.trials.survey import Survey
 from tests.moves.night_kit import HOME, Night, guest, local
 from tests.sim.provision_kit import RUN, Played
@@ -100,6 +101,26 @@ def test_rules_that_keep_its_guests_connected_excuse_a_vlan(kind, rule, lacking)
     cluster.sim.world.add_rule("pve1", kind, "rule", given | rule)
     drop_vlan(cluster.sim, *lacking)
     assert cluster.not_passed() == {(VLAN, node): "unknown" for node in lacking}
+
+
+def test_a_routed_vlan_whose_guests_share_a_node_fails_nothing_and_hinders_no_move():
+    cluster = Cluster(tagged())
+    cluster.sim.replace("routed", lambda _, bridge, vlan: vlan == 30)
+    assert cluster.not_passed() == {(VLAN, node): "unknown" for node in NODES}
+    assert lost_by_move(cluster.results, "vm:102", "pve1", "pve2") == []
+
+
+def test_a_silent_vlan_without_a_gateway_fails_nothing_but_keeps_its_guests_at_home():
+    cluster = Cluster(tagged())
+    drop_vlan(cluster.sim, *NODES)
+    assert cluster.not_passed() == {(VLAN, node): "unknown" for node in NODES}
+    assert lost_by_move(cluster.results, "vm:102", "pve1", "pve2") == [VLAN]
+
+
+def test_a_configured_gateway_is_asked_before_the_usual_ones():
+    cluster = Cluster(tagged(settings=[("ipconfig0", "ip=10.97.0.102/16,gw=10.97.3.3")]))
+    plain, vlan = cluster.plan().announced
+    assert (plain.gateways, vlan.gateways) == ((), ["10.97.3.3", "10.97.0.1", "10.97.255.254"])
 
 
 def test_a_site_that_passes_no_frames_is_neither_failed_nor_passed():

@@ -22,6 +22,7 @@ class _Nic(NamedTuple):
     mac: str
     mtu: int
     setting: str
+    gateways: Sequence[str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,15 +50,15 @@ class Frames:
         sender = self._senders.get(guest.vmid)
         if sender is None or sender.process is not process:
             return 2, "", f"{path}: No such file or directory\n"
-        return 0, f"rounds {self._rounds(sender)}\n" + "".join(self._heard(sender)), ""
+        return 0, f"rounds {self._rounds(sender)}\n" + "".join([*self._heard(sender), *self._answers(sender)]), ""
 
     def _send(self, guest: Guest, process: GuestProcess, rounds: int, given: Sequence[str]) -> tuple[int, str, str]:
         world, nics = self._world, []
         settings = [value for key, value in config_of(world, guest).items() if NETWORK.fullmatch(key)]
-        for mac, _, mtu in (word.partition("/") for word in given):
+        for mac, mtu, *gateways in (word.split("/") for word in given):
             if (setting := next((one for one in settings if mac in one), None)) is None:
                 return 2, "", f"no NIC has the address {mac}\n"
-            nics.append(_Nic(mac, int(mtu), setting))
+            nics.append(_Nic(mac, int(mtu), setting, gateways))
         node = world.nodes[guest.config_node]
         self._senders[guest.vmid] = _Sender(guest, process, node, nics, world.timeline.now, rounds)
         return 0, "", ""
@@ -73,6 +74,12 @@ class Frames:
                 if nic := own.get(_network(theirs.setting)):
                     size = theirs.mtu if large and theirs.mtu <= nic.mtu else _SMALL
                     yield f"heard {nic.mac} {theirs.mac} {size}\n"
+
+    def _answers(self, sender: _Sender) -> Iterator[str]:
+        """Each subnet's first address is a router behind the uplink, whether the network is switched or routed."""
+        for nic in sender.nics:
+            if nic.gateways and self._has_uplink(sender.node) and self._carries(sender, nic):
+                yield from (f"answered {nic.mac} {address}\n" for address in nic.gateways if address.endswith(".1"))
 
     def _connected(self, sender: _Sender) -> list[_Nic]:
         """Return the NICs whose frames get to the other nodes' switch."""
