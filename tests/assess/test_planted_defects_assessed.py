@@ -63,7 +63,10 @@ SHOWN = {
 
 
 def names(result: Assessment, catch: Catch) -> bool:
-    return catch.found_in({"reason": "", "findings": result.to_json()["findings"]})
+    named = catch.found_in({"reason": "", "findings": result.to_json()["findings"]})
+    if catch.verdict == "inconclusive" and catch.naming:  # an assessment lists these apart from its findings
+        named |= any(all(word in why for word in catch.naming) for why in result.checked.untold)
+    return named
 
 
 def test_the_exceptions_are_defects() -> None:
