@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from pytest_pveha.handles.guest_paths import HostPath, host_paths, passed_through
 from pytest_pveha.handles.processor_types import inherited_features, needed_features
+from pytest_pveha.terms.system import System
 
 _DRIVE = re.compile(r"(?:scsi|virtio|sata|ide|mp)\d+|efidisk0|tpmstate0|rootfs")
 _DEVICE = re.compile(r"hostpci\d+|usb\d+")
@@ -96,6 +97,7 @@ class Hardware:
     vnc_clipboard: bool = False
     links: Mapping[Link, int] = field(default_factory=dict)
     """The MTU of each NIC that isn't disconnected. 0 means the bridge's MTU."""
+    system: System = field(default_factory=System, compare=False)
 
 
 def hardware(config: Mapping[str, str], raw: Iterable[tuple[str, str]] = ()) -> Hardware:
@@ -161,7 +163,20 @@ def hardware(config: Mapping[str, str], raw: Iterable[tuple[str, str]] = ()) -> 
         not_live=tuple(key for key in ("amd-sev", "intel-tdx", "ivshmem") if config.get(key)),
         vnc_clipboard="clipboard=vnc" in config.get("vga", "").split(","),
         links=links,
+        system=_system(config),
     )  # fmt: skip
+
+
+def _system(config: Mapping[str, str]) -> System:
+    if "rootfs" in config:
+        return System(option(config, "net0", "hwaddr").lower())
+    uuid = option(config, "smbios1", "uuid").lower()
+    return System(uuid, linux=config.get("ostype") == "l26", uefi=config.get("bios") == "ovmf")
+
+
+def option(config: Mapping[str, str], key: str, name: str, default: str = "") -> str:
+    """Return one option of a setting such as ``efidisk0: VOLUME,efitype=4m``."""
+    return dict(part.partition("=")[::2] for part in config.get(key, "").split(",")).get(name, default)
 
 
 def _effective_cpu(config: Mapping[str, str]) -> str:

@@ -58,7 +58,7 @@ def create(
         _make(observer, batches)
         made([_with_volumes(site, guest) for guest in guests])
         if replicated := [batch for batch in batches if batch.guest.replicas]:
-            _replicate(observer, replicated)
+            replicate(observer, replicated)
         by_rule = site.cluster.ha_rules().groups is None
         starts = {
             one: _starting(one, by_rule=by_rule, fails_back=by_rule or one.guest.sid not in to_move) for one in batches
@@ -216,7 +216,7 @@ def _in_backups(site: Site, guest: OwnGuest, node: str, *, included: bool) -> li
     return [("qm", "set", guest.number, *flags(changed))] if changed else []
 
 
-def _replicate(observer: Observer, batches: Sequence[Batch]) -> None:
+def replicate(observer: Observer, batches: Sequence[Batch]) -> None:
     """Add the jobs and run them. While the site's own jobs hold a node's lock that fails, and its scheduler does it."""
     goal = "the test guests are replicated"
     adding: dict[Batch, list[Command]] = {}

@@ -8,13 +8,14 @@ from typing import Final, Self
 
 from pytest_pveha.failover.mobility import unequal_processors
 from pytest_pveha.handles.guest_devices import hardware
+from pytest_pveha.provision.own_guest import OwnGuest
 from pytest_pveha.record.kinds import Trial
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.production import GUEST_TRIALS
 from pytest_pveha.trials import twins
 from pytest_pveha.trials.bench import Bench
 from pytest_pveha.trials.hardware_kinds import Kind, VmKind, fewest, never_copied
-from pytest_pveha.trials.originals import Original, originals
+from pytest_pveha.trials.originals import Original, originals, with_replication
 from pytest_pveha.trials.survey import Survey
 from pytest_pveha.trials.trial import PlannedTrial
 from pytest_pveha.trials.twins import Result, Twin
@@ -23,6 +24,8 @@ MOST_VMS: Final = 6
 MOST_CONTAINERS: Final = 2
 AROUND, PER_NODE = 20.0, 30.0
 """Seconds in which the guests are made and removed, and in which they migrate to a node and boot there."""
+SELDOM: Final = "*/30"
+"""The schedule of a test guest's replication. A migration replicates by itself, and a running job holds its lock."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +69,7 @@ class HardwareTrial(PlannedTrial):
         if not sids:
             return None
         found, unlike = originals(survey, sids)
+        found = [with_replication(survey, one) for one in found]
         offers = _choose(found)
         covered = set[Hashable]().union(*offers.values())
         gaps = [(sid, "the hardware", why) for sid, why in unlike.items()]
@@ -142,6 +146,13 @@ class _Tour:
         sources = [node for node in nodes if _migrates(survey, model.kind, node, only)]
         return cls(model, [*sources[:1], only])
 
+    def guest(self, plain: OwnGuest) -> OwnGuest:
+        """Return that test guest as it makes this tour."""
+        kind = self.model.kind
+        if isinstance(kind, VmKind) and kind.replicated_disks:
+            plain = replace(plain, replicas=tuple(self.nodes[1:]), schedule=SELDOM)
+        return kind.twin(plain)
+
 
 def _migrates(survey: Survey, kind: Kind, source: str, target: str) -> bool:
     """Whether Proxmox supports that live migration: not to older software, nor between CPUs that the VM tells apart."""
@@ -161,7 +172,7 @@ def _next_group(bench: Bench, tours: Sequence[_Tour]) -> dict[Twin, _Tour]:
     group: dict[Twin, _Tour] = {}
     visits = []
     for tour, plain in zip(tours, bench.survey.plain_guests(homes, storages), strict=True):
-        guest = tour.model.kind.twin(plain)
+        guest = tour.guest(plain)
         visits += [replace(guest, node=node) for node in tour.nodes]
         if group and bench.without_room(visits):
             break

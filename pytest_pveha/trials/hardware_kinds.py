@@ -11,7 +11,7 @@ from collections.abc import Hashable, Iterator, Mapping, Set
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
-from pytest_pveha.handles.guest_devices import Drive, hardware
+from pytest_pveha.handles.guest_devices import Drive, hardware, option
 from pytest_pveha.provision.own_guest import DISK, MIB, OwnGuest
 from pytest_pveha.terms.guest_id import GuestId
 
@@ -44,6 +44,8 @@ class VmKind:
     iothread: bool = False
     tpm: str = ""
     cloud_init: bool = False
+    replicated_disks: bool = False
+    """Whether it has several. A live migration mirrors them side by side, each from its dirty bitmap."""
 
     def __str__(self) -> str:
         cpu = self.cpu and f"CPU {self.cpu}"
@@ -88,6 +90,8 @@ class VmKind:
             drives["tpmstate0"] = f"{self.storage}:1,version={self.tpm}"
         if self.cloud_init:
             drives["ide2"] = f"{self.storage}:cloudinit"
+        if self.replicated_disks:  # on this bus, Linux never gives it the boot disk's name
+            drives["virtio1"] = f"{self.storage}:{DISK / 2**30:g},backup=0"
         twin = replace(plain, memory=512 * MIB, iothread=self.iothread, extra=settings, extra_drives=drives)
         if self.controller in ("virtio", "sata", "ide"):
             return replace(twin, bus=self.controller)
@@ -100,6 +104,7 @@ class VmKind:
     @property
     def _devices(self) -> list[str]:
         present = {"iothread": self.iothread, f"TPM {self.tpm}": self.tpm, "cloud-init": self.cloud_init}
+        present["several replicated disks"] = self.replicated_disks
         return list(filter(present.get, present))
 
 
@@ -144,7 +149,7 @@ def kind_of(config: Mapping[str, str]) -> Kind | None:
     if (disk := _boot_disk(config)) is None:
         return None
     if disk.key == "rootfs":
-        in_folder = _option(config, "rootfs", "size").rstrip("KMGT") == "0"
+        in_folder = option(config, "rootfs", "size").rstrip("KMGT") == "0"
         return ContainerKind(disk.storage, config.get("unprivileged") in _ON, config.get("features", ""), in_folder)
     if config.get("arch", "x86_64") != "x86_64":
         return None
@@ -153,24 +158,32 @@ def kind_of(config: Mapping[str, str]) -> Kind | None:
     controller = _controller(config, disk)
     if config.get("bios") == "ovmf" and controller in _NOT_IN_OVMF:
         controller = "virtio-scsi-single"
-    has_iothread = any(_option(config, key, "iothread") in _ON for key in drives)
+    has_iothread = any(option(config, key, "iothread") in _ON for key in drives)
     return VmKind(
         storage,
-        efi=_option(config, "efidisk0", "efitype", "2m") if config.get("bios") == "ovmf" else "",
+        efi=option(config, "efidisk0", "efitype", "2m") if config.get("bios") == "ovmf" else "",
         machine=config.get("machine", "pc"),
         cpu=config.get("cpu", ""),
         ostype=config.get("ostype", "other"),
         controller=controller,
         iothread=has_iothread and controller in ("virtio", "virtio-scsi-single"),
-        tpm=_option(config, "tpmstate0", "version", "v1.2") if "tpmstate0" in drives else "",
+        tpm=option(config, "tpmstate0", "version", "v1.2") if "tpmstate0" in drives else "",
         cloud_init=any(drive.made_anew and drive.storage == storage for drive in drives.values()),
     )
+
+
+def as_replicated(config: Mapping[str, str], kind: Kind) -> Kind:
+    """Return the kind of a guest that has a replication job."""
+    if not isinstance(kind, VmKind):
+        return kind
+    disks = [disk for disk in _disks(config).values() if disk.replicated and disk.storage == kind.storage]
+    return replace(kind, replicated_disks=len(disks) > 1)
 
 
 def never_copied(config: Mapping[str, str], kind: Kind) -> Iterator[str]:
     """Yield what a guest of that kind has, and its test guest doesn't get."""
     found = hardware(config)
-    if config.get("bios") == "ovmf" and _option(config, "efidisk0", "pre-enrolled-keys") in _ON:
+    if config.get("bios") == "ovmf" and option(config, "efidisk0", "pre-enrolled-keys") in _ON:
         yield "Secure Boot"
     if isinstance(kind, VmKind) and (disk := _boot_disk(config)) and _controller(config, disk) != kind.controller:
         yield f"the controller {_controller(config, disk)} with UEFI"
@@ -190,16 +203,16 @@ def fewest(offers: Mapping[Choice, Set[Hashable]], wanted: Set[Hashable]) -> lis
     return chosen
 
 
+def _disks(config: Mapping[str, str]) -> dict[str, Drive]:
+    return {one.key: one for one in hardware(config).drives if _DISK.fullmatch(one.key) and not one.medium}
+
+
 def _boot_disk(config: Mapping[str, str]) -> Drive | None:
-    disks = {one.key: one for one in hardware(config).drives if _DISK.fullmatch(one.key) and not one.medium}
-    order = [*_option(config, "boot", "order").split(";"), config.get("bootdisk", ""), *disks]
+    disks = _disks(config)
+    order = [*option(config, "boot", "order").split(";"), config.get("bootdisk", ""), *disks]
     return next((disks[key] for key in order if key in disks), None)
 
 
 def _controller(config: Mapping[str, str], disk: Drive) -> str:
     bus = disk.key.rstrip("0123456789")
     return config.get("scsihw", "lsi") if bus == "scsi" else bus
-
-
-def _option(config: Mapping[str, str], key: str, name: str, default: str = "") -> str:
-    return dict(part.partition("=")[::2] for part in config.get(key, "").split(",")).get(name, default)

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from pytest_pveha.failover.obstacles import obstacles
 from pytest_pveha.failover.placement import after_one_failure
 from pytest_pveha.handles.guest_devices import hardware
-from pytest_pveha.trials.hardware_kinds import Kind, VmKind, kind_of
+from pytest_pveha.trials.hardware_kinds import Kind, VmKind, as_replicated, kind_of
 from pytest_pveha.trials.survey import Survey
 
 
@@ -43,6 +43,14 @@ def originals(survey: Survey, sids: Iterable[str]) -> tuple[list[Original], dict
         else:
             others[sid] = "none of its nodes can have a test guest on its storage"
     return found, others
+
+
+def with_replication(survey: Survey, original: Original) -> Original:
+    """Return the guest with what its replication adds to its kind. Only migrations depend on that."""
+    state = survey.facts.state
+    if not state.replicas(original.sid) or survey.site.storages.defined()[original.kind.storage].shared:
+        return original
+    return replace(original, kind=as_replicated(survey.production[original.sid], original.kind))
 
 
 def _can_host(survey: Survey, sid: str, kind: Kind, node: str) -> bool:

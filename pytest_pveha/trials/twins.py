@@ -58,6 +58,7 @@ class Twin:
     node: str
     works: bool = False
     has_booted: bool = False
+    replication: Result | None = None
 
     def command(self, verb: str, *more: str) -> Command:
         return self.guest.tool, verb, self.guest.number, *more
@@ -102,6 +103,7 @@ def boot(bench: Bench, targets: Mapping[Twin, str]) -> dict[Twin, Result]:
 def migrate(bench: Bench, targets: Mapping[Twin, str]) -> dict[Twin, Result]:
     """Migrate each VM live, and see that it writes afterwards without having booted again."""
     results = _room(bench, targets)
+    results |= {twin: _replicate(bench, twin) for twin in passing(results)}
     boots = {twin: _boot_id(bench, twin) for twin in passing(results)}
     if not boots:
         return results
@@ -148,6 +150,20 @@ def _room(bench: Bench, targets: Mapping[Twin, str]) -> dict[Twin, Result]:
     full = bench.without_room(list(arriving.values()))
     unknown = {twin: Result(Trial.UNKNOWN, full[twin.guest.sid]) for twin in arriving if twin.guest.sid in full}
     return dict.fromkeys(targets, PASSED) | unknown
+
+
+def _replicate(bench: Bench, twin: Twin) -> Result:
+    """Give the guest its planned replicas, once. Whether the site's replication works, the readiness checks judge."""
+    guest = twin.guest
+    if guest.replicas and twin.replication is None:
+        others = tuple(node for node in (guest.node, *guest.replicas) if node != twin.node)
+        batch = Batch(replace(guest, node=twin.node, replicas=others), twin.node, bench.run_id)
+        try:
+            creation.replicate(bench.observer, [batch])
+            twin.replication = PASSED
+        except (NotMet, CantTell) as error:
+            twin.replication = Result(Trial.UNKNOWN, error.last_seen)
+    return twin.replication or PASSED
 
 
 def _stopped_on(bench: Bench, twin: Twin, node: str) -> list[Command]:
