@@ -25,10 +25,11 @@ def outlook(
         lost = outcomes(state, [node], Measured())
         first = min((one.starts[1] for one in lost if one.starts), default=0.0)
         for one in lost:
-            if one.fate == "not-ha":
-                guests[one.sid] = GuestOutlook(one.name)
-                continue
             hardware = state.hardware(one.sid)
+            identity = hardware.system.identity if hardware else ""
+            if one.fate == "not-ha":
+                guests[one.sid] = GuestOutlook(one.name, identity=identity)
+                continue
             if hardware is not None:
                 disks.update((one.sid, drive.storage) for drive in hardware.drives if not drive.medium)
             guests[one.sid] = GuestOutlook(
@@ -41,5 +42,6 @@ def outlook(
                 has_nic=hardware is None or bool(hardware.networks),
                 serves=one.sid in serving,
                 rto=rtos.get(one.sid),
+                identity=identity,
             )
     return OutlookLine(guests, sorted(disks), earlier)

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.history.samples import Sample, samples
+from pytest_pveha.history.samples import GUEST_START, Sample, samples
 from pytest_pveha.history.software import software_of
 from pytest_pveha.judge import recovery_times
 from pytest_pveha.judge.coverage import Cell, Proof, proofs
@@ -84,6 +84,18 @@ class Entry:
     test_guests: tuple[str, ...] = ()
     times: RecoveryTimes = field(default_factory=RecoveryTimes)
     """The failovers and boots that the run measured."""
+    identities: Mapping[str, str] = field(default_factory=dict)
+    """Guest → what tells it from other guests that have had its number."""
+
+    def without(self, sids: Collection[str]) -> Entry:
+        """Return the entry without the proofs and the boots of these guests."""
+        boots = {sid: boot for sid, boot in self.times.boots.items() if sid not in sids}
+        return replace(
+            self,
+            proofs=tuple(proof for proof in self.proofs if proof.cell.subject not in sids),
+            samples=tuple(one for one in self.samples if one.of != GUEST_START or one.subject not in sids),
+            times=replace(self.times, boots=boots),
+        )
 
     @property
     def is_accepted(self) -> bool:
@@ -114,6 +126,7 @@ class Entry:
             "nodes": dict(self.nodes),
             "test_guests": list(self.test_guests),
             "times": self.times.to_json(),
+            "identities": dict(self.identities),
         }
 
     @classmethod
@@ -150,6 +163,7 @@ class Entry:
             nodes=content["nodes"],
             test_guests=tuple(content["test_guests"]),
             times=RecoveryTimes.from_json(content["times"]),
+            identities=content["identities"],
         )
 
 
@@ -198,7 +212,13 @@ def entry(folder: str, lines: list[Line], verdict: Mapping[str, Any]) -> Entry:
         nodes=node_verdicts(tests, facts),
         test_guests=tuple(strings(mapping(verdict.get("production")).get("test_guests"))),
         times=recovery_times.measured(facts),
+        identities=_identities(facts),
     )
+
+
+def _identities(facts: Facts) -> dict[str, str]:
+    guests = facts.outlook.guests if facts.outlook else {}
+    return {sid: guest.identity for sid, guest in guests.items() if guest.identity}
 
 
 def _targets(test: TestFacts) -> list[str]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import reduce
@@ -39,6 +39,14 @@ class History:
     """Test → the end of the last run in which it had its turn (UTC)."""
     times: RecoveryTimes = field(default_factory=RecoveryTimes)
     """The newest failovers, and each guest's newest boot."""
+    identities: Mapping[str, str] = field(default_factory=dict)
+    """Guest → its identity when a run last recorded one."""
+
+    def about(self, identities: Mapping[str, str]) -> History:
+        """Return the history without the proofs and boots of guests whose numbers now belong to others."""
+        if not _replaced(self.identities, identities):
+            return self
+        return _summed([*self.entries, *self.killed], self.uncounted, identities)
 
     @property
     def ended(self) -> float:
@@ -80,15 +88,23 @@ def history(reports: Path, site: str, cluster: str, *, simulated: bool, tell: Te
     known = read_runs(reports / site, tell)
     uncounted = list(known.uncounted)
     entries: list[Entry] = []
+    for entry in (*known.entries, *known.killed):
+        if reason := _another(entry, site, cluster, simulated=simulated):
+            uncounted.append((entry.folder, reason))
+        else:
+            entries.append(entry)
+    return _summed(entries, uncounted, {})
+
+
+def _summed(entries: Sequence[Entry], uncounted: Iterable[tuple[str, str]], present: Mapping[str, str]) -> History:
+    entries = _without_former_guests(entries, present)
     newest: dict[object, Proof] = {}
     seconds: dict[str, float] = {}
     accepted: dict[str, str] = {}
     tried: dict[str, str] = {}
-    for entry in sorted((*known.entries, *known.killed), key=lambda entry: entry.folder):
-        if reason := _another(entry, site, cluster, simulated=simulated):
-            uncounted.append((entry.folder, reason))
-            continue
-        entries.append(entry)
+    identities: dict[str, str] = {}
+    for entry in entries:
+        identities |= entry.identities
         newest.update({(proof.cell, proof.test): proof for proof in entry.proofs})
         seconds |= entry.seconds
         accepted |= dict.fromkeys(entry.accepted, entry.past.at)
@@ -103,7 +119,22 @@ def history(reports: Path, site: str, cluster: str, *, simulated: bool, tell: Te
         killed=tuple(entry for entry in entries if not entry.sealed),
         tried=tried,
         times=reduce(updated, (entry.times for entry in entries), RecoveryTimes()),
+        identities=identities,
     )
+
+
+def _without_former_guests(entries: Sequence[Entry], present: Mapping[str, str]) -> list[Entry]:
+    """Return the entries, oldest first. If a run saw another guest under a number, so did all runs before it."""
+    kept, later, former = [], dict(present), set[str]()
+    for entry in sorted(entries, key=lambda entry: entry.folder, reverse=True):
+        former |= _replaced(entry.identities, later)
+        later |= entry.identities
+        kept.append(entry.without(former) if former else entry)
+    return kept[::-1]
+
+
+def _replaced(before: Mapping[str, str], now: Mapping[str, str]) -> set[str]:
+    return {sid for sid in before.keys() & now.keys() if before[sid] != now[sid]}
 
 
 def _another(entry: Entry, site: str, cluster: str, *, simulated: bool) -> str:

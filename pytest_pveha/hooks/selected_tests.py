@@ -20,6 +20,7 @@ from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.unsafe_plugins import ONE_BY_ONE
 from pytest_pveha.inventory import InventoryFile, grants, parse_duration
 from pytest_pveha.inventory.people import OPTIONAL_KINDS
+from pytest_pveha.observe.guest_systems import identities
 from pytest_pveha.planning.pace import Pace, read_pace
 from pytest_pveha.planning.preview import only_plans, seconds_of, to_prove, unconsented
 from pytest_pveha.planning.targets import targets_asked
@@ -32,7 +33,7 @@ from pytest_pveha.scenario.target_needs import backup, ha_guests
 from pytest_pveha.selection import covering, one_node, preset, rest
 from pytest_pveha.selection.order import in_order, nights
 from pytest_pveha.selection.random_tests import Draw, step_of
-from pytest_pveha.selection.rotation import Suits, guests_in_turn, restores_in_turn
+from pytest_pveha.selection.rotation import Suits, guests_in_turn, restores_in_turn, riskiest_first
 from pytest_pveha.selection.suite_files import every_test, installed_id, parametrised_again
 from pytest_pveha.selection.suite_test import NODE_OPTION, Pin, SuiteTest, needs_of, suite_test, uses_our
 from pytest_pveha.selection.targets import PARAMETRISED, ROLES, left_out, targets
@@ -41,6 +42,7 @@ from pytest_pveha.terms import left_out as why
 from pytest_pveha.terms.estimates import longest
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.production import empties_nodes
+from pytest_pveha.terms.system import System
 
 SCOPES = ("one-per-role", "covering", "one-per-room", "all")
 """From the smallest to the largest."""
@@ -90,6 +92,8 @@ class SelectedTests:
         self._later: list[dict[str, Any]] = []
         self._unsuited: dict[str, set[str]] = {}
         """A test's id without its target → the guests that were found to lack what it needs."""
+        self._systems: dict[str, dict[str, System]] = {}
+        """The same id of a restore → the guests' systems, once the site was asked."""
         self._every_target = False
         """Whether tests get the targets of the widest scope."""
 
@@ -155,11 +159,15 @@ class SelectedTests:
             return guests_in_turn(model.ha_guests, test, history, typed, may)
         if self._config.getoption(preset.RESTORE_ALL):
             return [guest.id for guest in model.ha_guests]
+        systems = self._systems.get(test, {})
+        guests, history = riskiest_first(model.ha_guests, systems), history.about(identities(systems))
         only_one = self._config.getoption("--pveha-preset") and not typed.strip()
-        if only_one and (oldest := preset.restored(model, test, history, may)):
+        if only_one and (oldest := preset.restored(model, guests, test, history, may)):
             return [oldest]
-        restores = restores_in_turn(model, test, history, typed, may, lambda sid: self._pace.restores.get(sid, 0.0))
-        return restores or guests_in_turn(model.ha_guests, test, history, typed, may)
+        restores = restores_in_turn(
+            model, guests, test, history, typed, may, lambda sid: self._pace.restores.get(sid, 0.0)
+        )
+        return restores or guests_in_turn(guests, test, history, typed, may)
 
     def _own_guests(self, function: pytest.Function, inventory: InventoryFile, *, every: bool) -> list[str]:
         """Return the test guests of a destructive test. A restore harms no guest, so it takes the site's own if any."""
@@ -258,7 +266,7 @@ class SelectedTests:
             items[:] = [item for item in items if item not in removed]
 
     def _take_suitable_guests(self, items: list[pytest.Item]) -> None:
-        """Replace the guests that lack what their selected tests need by the next ones in turn that have it."""
+        """Choose the guests again with what the site tells: whether they suit their tests, and their systems."""
         functions: dict[str, list[SuiteTest]] = {}
         for test in suite_tests(items):
             if not test.only_looks and "guest" in test.params and any(need.of == "guest" for need in test.needs):
@@ -266,17 +274,19 @@ class SelectedTests:
         inventory = self._inventory
         if inventory is None or self.scope == "all" or not self._may_ask:
             return
-        with suppress(PvehaError), targets_asked(inventory, "guest") as has:  # the plan or the run says what is wrong
+        with suppress(PvehaError), targets_asked(inventory, "guest") as site:  # the plan or the run says what is wrong
             for name, tests in functions.items():
                 function, unsuited = cast("pytest.Function", tests[0].item), set[str]()
 
                 def suits(sid: str, test: SuiteTest = tests[0], unsuited: set[str] = unsuited) -> bool:
-                    unsuited.update([] if has(test.needs, sid) else [sid])
+                    unsuited.update([] if site.has(test.needs, sid) else [sid])
                     return sid not in unsuited
 
                 before = self._guests(function, lambda sid: True)
                 if len(before) == len(inventory.model.ha_guests):
                     continue
+                if backup in needs_of(function):
+                    self._systems[name] = site.systems()
                 now = self._guests(function, suits)
                 if gone := [test.item for test in tests if test.params["guest"] in {*before} - {*now}]:
                     self._unsuited[name] = unsuited
@@ -352,8 +362,8 @@ class SelectedTests:
         assert self._inventory is not None
         nodes = self._inventory.model.nodes
         if self._may_ask and not self._inventory.own:
-            with suppress(PvehaError), targets_asked(self._inventory, "node") as has:
-                return sum(has([ha_guests], node) for node in nodes)
+            with suppress(PvehaError), targets_asked(self._inventory, "node") as site:
+                return sum(site.has([ha_guests], node) for node in nodes)
         return len(nodes)
 
     @cached_property

@@ -2,30 +2,48 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
-from functools import cache
+from functools import cached_property
 
+from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.observe.guest_systems import guest_systems
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import one_pass
 from pytest_pveha.run.read_only import visited
 from pytest_pveha.scenario.target_needs import Asked, Need
+from pytest_pveha.terms.system import System
+
+
+class Targets:
+    """The first question reaches the site, and raises a PvehaError if that doesn't respond."""
+
+    def __init__(self, inventory: InventoryFile, of: str, stack: ExitStack) -> None:
+        self._inventory, self._of, self._stack = inventory, of, stack
+
+    def has(self, needs: Iterable[Need], name: str) -> bool:
+        """Return whether that target has all it needs."""
+        return not any(need.lacked_by(self._asked, name) for need in needs if need.of == self._of)
+
+    def systems(self) -> dict[str, System]:
+        """Return the systems of the HA guests."""
+        return guest_systems(self._site, {guest.id for guest in self._inventory.model.ha_guests})
+
+    @cached_property
+    def _site(self) -> Site:
+        site = self._stack.enter_context(visited(self._inventory))
+        self._stack.enter_context(one_pass(site.clock))
+        site.cluster.membership()
+        return site
+
+    @cached_property
+    def _asked(self) -> Asked:
+        return Asked(self._inventory.model, Observer(self._site, lambda kind, data: None))
 
 
 @contextmanager
-def targets_asked(inventory: InventoryFile, of: str) -> Iterator[Callable[[Iterable[Need], str], bool]]:
-    """Yield a function that says whether a ``guest`` or ``node`` has all it needs. Its first call reaches the site.
-
-    That call raises a PvehaError if the site doesn't respond.
-    """
+def targets_asked(inventory: InventoryFile, of: str) -> Iterator[Targets]:
+    """While open, the site can be asked about each ``guest`` or each ``node``."""
     with ExitStack() as stack:
-
-        @cache
-        def asked() -> Asked:
-            site = stack.enter_context(visited(inventory))
-            stack.enter_context(one_pass(site.clock))
-            site.cluster.membership()
-            return Asked(inventory.model, Observer(site, lambda kind, data: None))
-
-        yield lambda needs, name: not any(need.lacked_by(asked(), name) for need in needs if need.of == of)
+        yield Targets(inventory, of, stack)

@@ -1030,6 +1030,8 @@ class GuestOutlook(Shape):
     serves: bool = True
     """Whether its RTO is about a port or an application, which may respond later than its agent."""
     rto: float | None = None
+    identity: str = ""
+    """What tells it from other guests that have had its number; empty if that is unknown."""
 
 
 @model

@@ -33,6 +33,7 @@ from pytest_pveha.forecast.outlook import outlook
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.site import Site
 from pytest_pveha.healing.site_as_found import heal_site
+from pytest_pveha.history import History
 from pytest_pveha.history.software import software_of
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.verdict import Verdict
@@ -42,6 +43,7 @@ from pytest_pveha.observe.alerts import AlertListener
 from pytest_pveha.observe.answer import yes
 from pytest_pveha.observe.cluster_state import ClusterState
 from pytest_pveha.observe.condition import ask, wait_until
+from pytest_pveha.observe.guest_systems import guest_systems, identities
 from pytest_pveha.observe.ha import all_known, nobody_moves
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.questions import Contact, Terminal
@@ -238,7 +240,8 @@ class Run:
         self._permission = Permission(self.declared, self.found)
         self.changes = DirectChanges(self.observer, self._permission, self._register)
         self._guarded.enter_context(self.changes.guarded())
-        self.guard = Guard(self.declared, self.observer, self._permission, plan.history)
+        history = plan.history.about(identities(guest_systems(self.site, plan.history.identities)))
+        self.guard = Guard(self.declared, self.observer, self._permission, history)
         self._open_changes = changes = OpenChanges(self.observer, self._dead_men, supervised=self._register.opened)
         self._register.changes = changes
         self._guarded.callback(changes.timers.close)
@@ -273,20 +276,20 @@ class Run:
                 campaign=None if plan.draw is None else Draw.from_json(plan.draw),
             )
         )
-        earlier, restores = EarlierRuns.from_json(plan.history.to_json()), proven_restores(self.declared, plan.history)
+        earlier, restores = EarlierRuns.from_json(history.to_json()), proven_restores(self.declared, history)
         HistoryLine(earlier, Provable.each(plan.wanted), restores).write_to(journal.write)
         SnapshotLine("found", self.found.to_json()).write_to(journal.write)
         if plan.destructive and plan.staging.guests:
             self.guard.production().write_to(journal.write)
         if plan.destructive and plan.scope != WATCH and self.site.cluster.proxmox:
-            self._write_outlook(plan)
+            self._write_outlook(plan, history)
 
-    def _write_outlook(self, plan: Plan) -> None:
+    def _write_outlook(self, plan: Plan, history: History) -> None:
         rto = Objectives(self.declared, "power_loss_of_one_node").rto
         rtos = {guest.sid: rto.of(guest) for guest in self.site.guests}
         test_guests = {guest.sid: guest.storage for guest in plan.staging.guests}
         with contextlib.suppress(SiteError), one_pass(self.clock):  # the gate says why
-            outlook(ClusterState(self.site), rtos, test_guests, plan.history.times).write_to(self.journal.write)
+            outlook(ClusterState(self.site), rtos, test_guests, history.times).write_to(self.journal.write)
 
     def _hold_for_update(self) -> None:
         """Keep an update and the faults of other users apart. A watch needs no SSH, so it can do without the lease."""
@@ -590,7 +593,7 @@ class Run:
             self.dirty = True
         if error in ("HarmSeen", "StopAsked", "WrongMachine"):
             self._over = reason
-        self._over = self._over or self.stage.harm
+        self._over = self._over or self.stage.harm_in_short
         if error == "StopAsked":
             self._stopped = reason
 

@@ -77,6 +77,7 @@ class Stage:
         self._step: str | None = None
         """The journal's name of the latest evacuation or return."""
         self._failed_trials: list[Finding] = []
+        self._first_failure = ""
         self._tried_at = 0
         """How many lines the journal had after the last ``prove``."""
         self.addresses: Addresses | None = None
@@ -88,6 +89,11 @@ class Stage:
     def harm(self) -> str:
         """What a move has done to a guest, and which trials have failed; empty if the run may go on."""
         return in_words([*self._convoy.harm, *self._failed_trials])
+
+    @property
+    def harm_in_short(self) -> str:
+        """The same for the tests that no longer run. The trial's own result has the details."""
+        return in_words(self._convoy.harm) or self._first_failure
 
     def announced(self, price: Mapping[str, Any]) -> None:
         """Hold the guests that the plan shuts down to the downtime in its price."""
@@ -231,7 +237,7 @@ class Stage:
 
     def _require_unharmed(self) -> None:
         if self.harm:
-            raise refusal(RUN_ENDED, f"nothing more is moved or broken: {self.harm}")
+            raise refusal(RUN_ENDED, f"nothing more is moved or broken: {self.harm_in_short}")
 
     def _try(self, trial: PlannedTrial, node: str | None, may_go: Callable[[], None]) -> list[Trial]:
         results: list[Trial] = []
@@ -239,6 +245,8 @@ class Stage:
         def record(result: Trial) -> None:
             results.append(result)
             self._failed_trials += [one for one in self._inventory.levels.of(trials.findings([result])) if one.counts]
+            if self._failed_trials and not self._first_failure:
+                self._first_failure = f"the {trial.name} trial failed on {result.node} ({result.subject})"
             result.write_to(self._observer.write)
 
         if node is not None and not trial.seconds(node):

@@ -8,6 +8,7 @@ from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.history import History
 from pytest_pveha.history.restores import last_restores
 from pytest_pveha.inventory import Inventory
+from pytest_pveha.inventory.workload import Guest
 from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.selection.order import Risk, risk
 from pytest_pveha.selection.rotation import Suits
@@ -34,10 +35,10 @@ def outside(tests: Sequence[SuiteTest], *, restore_all: bool = False) -> list[Su
     return [test for test in tests if test.declared is not None and test not in taken and test.event not in events]
 
 
-def restored(model: Inventory, test: str, history: History, suits: Suits) -> str | None:
+def restored(model: Inventory, guests: Sequence[Guest], test: str, history: History, suits: Suits) -> str | None:
     """Return the guest of the preset's only restore: of those that suit, the one with the oldest proof."""
     proven = {row.guest: place for place, row in enumerate(last_restores(history, GuestRestored.kind))}
-    for guest in sorted(model.ha_guests, key=lambda guest: proven.get(guest.id, -1)):
+    for guest in sorted(guests, key=lambda guest: proven.get(guest.id, -1)):
         if not any(waives(waiver, f"{test}[{guest.id}]") for waiver in model.waivers) and suits(guest.id):
             return guest.id
     return None

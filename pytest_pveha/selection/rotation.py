@@ -1,12 +1,12 @@
 """Tests of single guests take one VM and one container of each tier; restores as many as fit into their budget.
 
-The guests take turns, the one with the oldest proof first.
+The guests take turns, the one with the oldest proof first. Among equals, the given order decides.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.faults.backup_restore import GuestRestored
@@ -16,9 +16,23 @@ from pytest_pveha.inventory import Inventory
 from pytest_pveha.inventory.workload import Guest
 from pytest_pveha.selection.waivers import waives
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.system import System
 
 Suits = Callable[[str], bool]
 """Says whether the guest with that id suits the test. It may ask the site, so it is called only for those in turn."""
+
+
+def riskiest_first(guests: Sequence[Guest], systems: Mapping[str, System]) -> list[Guest]:
+    """Return the guests, beginning with those about whose boot a test guest says least.
+
+    A test guest runs Linux, and with UEFI it has neither their boot loader nor their variables.
+    """
+
+    def risk(guest: Guest) -> tuple[bool, bool]:
+        system = systems.get(guest.id, System())
+        return not system.linux, system.uefi
+
+    return sorted(guests, key=risk, reverse=True)
 
 
 def of_each_tier(guests: Sequence[Guest], suits: Suits) -> set[str]:
@@ -34,7 +48,7 @@ def of_each_tier(guests: Sequence[Guest], suits: Suits) -> set[str]:
 def guests_in_turn(
     guests: Sequence[Guest], test: str, history: History, typed: str = "", suits: Suits = lambda sid: True
 ) -> list[str]:
-    """Return the ids of the guests that the test takes in this run, in the inventory's order.
+    """Return the ids of the guests that the test takes in this run, in the given order.
 
     A guest that failed keeps its turn. One that the test didn't apply to has had it.
 
@@ -52,6 +66,7 @@ def guests_in_turn(
 
 def restores_in_turn(
     model: Inventory,
+    guests: Sequence[Guest],
     test: str,
     history: History,
     typed: str = "",
@@ -69,7 +84,7 @@ def restores_in_turn(
     if backup is None or backup.restore is None or backup.restore.budget is None:
         return None
     proven = {row.guest: place for place, row in enumerate(last_restores(history, GuestRestored.kind))}
-    due = [guest.id for guest in model.ha_guests if not backup.tiers or guest.tier in backup.tiers]
+    due = [guest.id for guest in guests if not backup.tiers or guest.tier in backup.tiers]
     known = {sid: seconds for sid in due if (seconds := history.seconds.get(f"{test}[{sid}]"))}
     slowest = max(known.values(), default=GuestRestored.takes)
     today = LiveClock().utc().date()
@@ -84,7 +99,7 @@ def restores_in_turn(
             left -= seconds
     if not chosen and waived != {*due}:  # none suits, and the tests of one guest for each tier say why
         return None
-    return _with_typed(model.ha_guests, chosen | waived, typed) or None
+    return _with_typed(guests, chosen | waived, typed) or None
 
 
 def _with_typed(guests: Sequence[Guest], chosen: set[str], typed: str) -> list[str]:

@@ -17,7 +17,7 @@ from pytest_pveha.moves.changes import left_in
 from pytest_pveha.moves.open_changes import OpenChanges
 from pytest_pveha.moves.undo import remove_test_guests
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.provision.own_guest import CONTENT_FILE
+from pytest_pveha.provision.own_guest import CONTENT_FILE, volumes_in
 from pytest_pveha.record.kinds import Trial
 from pytest_pveha.run.run_plan import Staging
 from pytest_pveha.run.stage import Stage
@@ -104,6 +104,29 @@ def test_twin_follows_the_replicas_of_its_guest():
     assert where(tried.prove(), "migration", Trial.PASSED) == [("pve1", "pve3"), ("pve3", "pve1")]
 
 
+def with_two_replicated_disks():
+    jobs = [{"guest": "vm:101", "target": node} for node in NODES[1:]]
+    return Tried({"scsi1": "tank:vm-101-disk-1"}, storage="tank", replication=jobs)
+
+
+def test_twin_migrates_with_several_replicated_disks_like_its_guest():
+    tried, seen = with_two_replicated_disks(), []
+
+    def note(guest, node, target):
+        jobs = [job for job in tried.world.replication.jobs.values() if job.guest is guest]
+        seen.append((len(volumes_in(tried.config(guest))), len(jobs)))
+
+    tried.sim.on("guest_migrated", note)
+    assert {one.outcome for one in tried.prove()} == {Trial.PASSED}
+    assert seen == [(2, 2)] * 3
+
+
+def test_twin_that_cannot_be_replicated_fails_nothing():
+    tried = with_two_replicated_disks()
+    tried.sim.replace("replication_error", lambda *_: "out of space")
+    assert (where(tried.prove(node="pve2"), "migration", Trial.UNKNOWN), tried.stage.harm) == ([("pve1", "pve2")], "")
+
+
 def test_guest_whose_features_others_have_gets_no_twin():
     models = Tried(WINDOWS, UEFI | {"ostype": "win11"}, {}, {}, CONTAINER).plan().models
     assert [model.guests["pve2"] for model in models] == [["vm:101", "vm:102"], ["vm:103", "vm:104"], ["ct:105"]]
@@ -146,8 +169,9 @@ def test_node_that_cannot_start_the_twin_is_named_and_nothing_moves(config):
     tried.sim.replace("start_error", lambda why, guest, node: "it is broken" if node.name == "pve2" else why)
     results = tried.prove()
     assert (where(results, "hardware", "failed"), where(results, "hardware", "passed")) == (["pve2"], ["pve1", "pve3"])
-    with pytest.raises(PreflightRefused, match="it is broken"):
+    with pytest.raises(PreflightRefused, match=r"the hardware trial failed on pve2 \([^:]+\)$"):
         tried.stage.empty("pve1")
+    assert "it is broken" in tried.stage.harm
 
 
 def test_failure_that_the_site_has_lowered_stops_nothing():
@@ -270,10 +294,11 @@ class Killed(BaseException):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("kind", [HardwareTrial, BackupTrial])
-def test_killed_trial_is_healed_from_the_journal(kind):
+@pytest.mark.parametrize(("kind", "replicated"), [(HardwareTrial, False), (HardwareTrial, True), (BackupTrial, False)])
+def test_killed_trial_is_healed_from_the_journal(kind, replicated):
     for acts in count(1, 9):
-        tried, left = Tried(WINDOWS, CONTAINER), iter(range(acts))
+        tried = with_two_replicated_disks() if replicated else Tried(WINDOWS, CONTAINER)
+        left = iter(range(acts))
 
         def act(left=left):
             if next(left, None) is None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from pytest_pveha.handles.guest_devices import hardware
 from pytest_pveha.history import History
 from pytest_pveha.history.entry import Entry, Past
 from pytest_pveha.history.restores import last_restores
@@ -14,7 +15,7 @@ from pytest_pveha.inventory.workload import Guest, Waiver
 from pytest_pveha.judge.coverage import Cell, Proof
 from pytest_pveha.record.kinds import LastRestore
 from pytest_pveha.selection import preset
-from pytest_pveha.selection.rotation import guests_in_turn, restores_in_turn
+from pytest_pveha.selection.rotation import guests_in_turn, restores_in_turn, riskiest_first
 
 TEST = "suites/guests/test_each_guest.py::test_killed"
 TIERS = {"vm:101": "gold", "vm:102": "gold", "ct:103": "gold", "vm:104": "silver"}
@@ -86,6 +87,7 @@ def in_budget(
     fields: dict[str, Any] = {"guests": GUESTS, "backup": block, "waivers": [waiver]}
     return restores_in_turn(
         Inventory.model_construct(**fields),
+        GUESTS,
         TEST,
         history,
         suits=lambda sid: sid != unsuited,
@@ -110,8 +112,24 @@ def test_the_presets_only_restore_takes_the_oldest_proof_of_all_tiers() -> None:
     fields: dict[str, Any] = {"guests": GUESTS}
     model = Inventory.model_construct(**fields)
     history = restored(("vm:104", 10), ("ct:103", 50), ("vm:102", 10), ("vm:101", 10))
-    assert preset.restored(model, TEST, history, lambda sid: True) == "vm:104"
-    assert preset.restored(model, TEST, history, lambda sid: sid != "vm:104") == "ct:103"
+    assert preset.restored(model, GUESTS, TEST, history, lambda sid: True) == "vm:104"
+    assert preset.restored(model, GUESTS, TEST, history, lambda sid: sid != "vm:104") == "ct:103"
+
+
+def test_systems_unlike_a_test_guests_go_first_and_then_wait_for_their_turn() -> None:
+    configs = {
+        "vm:101": {"ostype": "l26"},
+        "vm:102": {"ostype": "l26", "bios": "ovmf"},
+        "ct:103": {"ostype": "debian", "rootfs": "nas:subvol-103-disk-0"},
+        "vm:104": {"ostype": "win10"},
+    }
+    guests = riskiest_first(GUESTS, {sid: hardware(config).system for sid, config in configs.items()})
+    fields: dict[str, Any] = {"guests": GUESTS}
+    turns: list[Any] = []
+    for _ in range(5):
+        history = restored(*((sid, 1) for sid in turns))
+        turns.append(preset.restored(Inventory.model_construct(**fields), guests, TEST, history, lambda sid: True))
+    assert turns == ["vm:104", "vm:102", "vm:101", "ct:103", "vm:104"]
 
 
 def test_a_large_backup_counts_by_its_size_until_it_was_timed() -> None:

@@ -1,0 +1,25 @@
+"""What the configuration tells about the systems inside guests."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+
+from pytest_pveha.errors import SiteError
+from pytest_pveha.handles.site import Site
+from pytest_pveha.passes import one_pass
+from pytest_pveha.terms.system import System
+
+
+def guest_systems(site: Site, sids: Collection[str]) -> dict[str, System]:
+    """Return the systems of those of the guests that run. If the site doesn't tell, the readiness checks say why."""
+    if sids and site.cluster.proxmox:
+        with suppress(SiteError), one_pass(site.clock):
+            rows = site.cluster.guests()
+            homes = {sid: row.node for sid, row in rows.items() if sid in sids and row.status == "running"}
+            return {sid: found.system for sid, found in site.cluster.hardware_of(homes).items()}
+    return {}
+
+
+def identities(systems: Mapping[str, System]) -> dict[str, str]:
+    return {sid: system.identity for sid, system in systems.items() if system.identity}
