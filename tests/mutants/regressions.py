@@ -1,7 +1,8 @@
 """Regressions that updates of Proxmox VE really had, as defects of a simulated site.
 
 Each docstring names the version with the fix, or the report. The simulator plays the symptom, not the cause. Where the
-cause lay in a guest's own system, only that guest and its restored copies show it.
+cause lay in a guest's own system, only that guest and its restored copies show it. A quick run finds those
+only when it is that guest's turn to be restored. Here it is, because no other guest has UEFI or Windows.
 
 Two more can't be played: an LRM that hangs if it is updated during a migration (pve-ha-manager 3.3-4), and a race in
 which corosync corrupts messages when members change (corosync 3.1.5-pve2).
@@ -29,9 +30,9 @@ CEPH = {"ceph": {}}
 class Regression:
     plant: Callable[[Site], None]
     finds: str = ""
-    """What every run must have in its findings, or in its refusal; empty if that depends on whose turn it is."""
-    naming: str = f":{VMID}"
-    """What a run must name otherwise, if it doesn't accept the site."""
+    """What the site's first quick run must have in its findings, or in its refusal; empty if it misses the defect."""
+    night_finds: str = ""
+    """The same of its first default night, for a defect that the quick run misses."""
     guest: dict[str, Any] = field(default_factory=dict)
     blocks: dict[str, Any] = field(default_factory=dict)
     simulator: dict[str, Any] = field(default_factory=dict)
@@ -89,7 +90,7 @@ def no_network_after_boot(site) -> None:
     site.on("started", lambda: site.on("node_booted", site.cut_network))
 
 
-@regression(naming="OSD", blocks=CEPH)
+@regression(night_finds="OSD", blocks=CEPH)
 def new_osds_stay_down(site) -> None:
     """pve-manager 9.0.6"""
     site.replace("ceph_starts_at_boot", lambda starts, node, kind: starts and (node.name, kind) != ("pve1", "ceph-osd"))
@@ -118,6 +119,7 @@ def windows_with_efi_cannot_migrate(site) -> None:
 
 
 @regression(
+    finds="migration-trial-failed",
     guest={"storage": "tank", "settings": {"scsi1": f"tank:vm-{VMID}-disk-1,size=8G"}},
     simulator={
         "storages": {"shared": {"type": "nfs"}, "tank": {"type": "zfs"}},
@@ -126,16 +128,22 @@ def windows_with_efi_cannot_migrate(site) -> None:
 )
 def migration_of_replicated_disks_crashes(site) -> None:
     """pve-qemu 9.2.0-2"""
-    site.on("guest_migrated", lambda guest, node, target: _has(site, guest, "scsi1: tank") and site.kill_guest(guest))
+
+    def crash(guest, node, target):
+        disks = [value for value in configured(Facts(site.world, target), guest).values() if "tank:" in str(value)]
+        if len(disks) > 1 and any(job.guest is guest for job in site.world.replication.jobs.values()):
+            site.kill_guest(guest)
+
+    site.on("guest_migrated", crash)
 
 
-@regression(guest={"settings": UEFI})
+@regression(finds="copy-not-booting", guest={"settings": UEFI})
 def some_linux_does_not_boot_with_ovmf(site) -> None:
     """pve-edk2-firmware 4.2025.02-2"""
     _no_boot_if(site, _has_its_system)
 
 
-@regression(guest={"settings": WINDOWS})
+@regression(finds="copy-not-booting", guest={"settings": WINDOWS})
 def windows_with_vbs_does_not_boot(site) -> None:
     """qemu-server 9.1.12"""
     _no_boot_if(site, _has_its_system)
@@ -171,7 +179,7 @@ def no_start_with_cloud_init_on_lvm(site) -> None:
     site.on("started", lambda: site.replace("start_error", error))
 
 
-@regression(guest=CONTAINER)
+@regression(night_finds=f"ct:{VMID}", guest=CONTAINER)
 def old_container_needs_cgroup_v1(site) -> None:
     """pve-container 4.0-5"""
     _no_boot_if(site, _has_its_system)

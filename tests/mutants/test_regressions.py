@@ -1,23 +1,21 @@
-"""Which regressions of real updates a run finds that spares production. PRESET is quick or night."""
+"""Which regressions of real updates a run finds that spares production."""
 
 from __future__ import annotations
 
 import inspect
 import json
-import os
 from contextlib import chdir
 
 import pytest
 import whole_run
-from warm_start import run
+from warm_start import Ended, run
 
 from pytest_pveha.cli import parsed
 from pytest_pveha.cli.run import command
 from tests.mutants.regressions import REGRESSIONS, VMID, Regression
 from tests.proof import share
-from tests.spared_site import SPARE
+from tests.spared_site import SPARE, crashes
 
-OPTIONS = {"quick": ("--preset", "quick"), "night": ()}
 HOMES = {"vm:101": "pve1", "vm:102": "pve1", "vm:103": "pve2", "vm:104": "pve2", "vm:105": "pve3"}
 DEFECT = """\
 from runpy import run_path
@@ -44,20 +42,42 @@ def inventory(regression: Regression) -> dict[str, object]:
     }
 
 
+def play(here: whole_run.Place, site: dict[str, object], *options: str) -> Ended:
+    (here.folder / "site.yml").write_text(json.dumps(site))
+    with chdir(here.folder):
+        _, _, module, *words = command(parsed(["run", "site.yml", *options]))
+    return run(module, words, env=here.environment, cwd=here.folder, limit=4 * 3600)
+
+
+def failures(name: str, *options: str) -> str:
+    """Return why a run doesn't accept the site with that regression; empty if it does. No guest may crash in it."""
+    regression = REGRESSIONS[name]
+    with whole_run.place() as here:
+        (here.folder / "update.py").write_text(DEFECT.format(inspect.getfile(regression.plant), name))
+        done = play(here, inventory(regression), *options)
+        print(done.output)
+        assert done.returncode in (0, 1, 6, 7)
+        assert not crashes(here.truth)
+        if not done.returncode:
+            return ""
+        if not (verdict := here.latest / "verdict.json").is_file():
+            return done.output
+        findings = [one for test in json.loads(verdict.read_text())["tests"] for one in test["findings"]]
+        return json.dumps([one for one in findings if one["level"] == "fail"])
+
+
 @pytest.mark.proof
 @pytest.mark.parametrize("name", share(list(REGRESSIONS)))
-def test_the_regression_is_named_or_known_to_be_missed(name: str) -> None:
-    regression, preset = REGRESSIONS[name], os.environ.get("PRESET", "quick")
-    with whole_run.place() as here, chdir(here.folder):
-        (here.folder / "update.py").write_text(DEFECT.format(inspect.getfile(regression.plant), name))
-        (here.folder / "site.yml").write_text(json.dumps(inventory(regression)))
-        _, _, module, *words = command(parsed(["run", "site.yml", *OPTIONS[preset]]))
-        done = run(module, words, env=here.environment, cwd=here.folder, limit=3600)
-        said = done.output
-        if (verdict := here.latest / "verdict.json").is_file():
-            tests = json.loads(verdict.read_text())["tests"]
-            said = json.dumps([test["findings"] for test in tests if test["verdict"] != "accepted"])
-    if not (regression.finds or done.returncode):
-        pytest.xfail(f"{preset} misses it")
-    assert done.returncode in (1, 6, 7), done.output
-    assert (regression.finds or regression.naming) in said, done.output
+def test_quick_run(name: str) -> None:
+    said, expected = failures(name, "--preset", "quick"), REGRESSIONS[name].finds
+    assert bool(said) == bool(expected), said
+    assert expected in said
+
+
+@pytest.mark.proof
+@pytest.mark.parametrize("name", share([name for name, one in REGRESSIONS.items() if not one.finds]))
+def test_default_night(name: str) -> None:
+    """The scope is a real site's default. A simulated one has a smaller default."""
+    said, expected = failures(name, "--pveha-scope", "covering"), REGRESSIONS[name].night_finds
+    assert bool(said) == bool(expected), said
+    assert expected in said
