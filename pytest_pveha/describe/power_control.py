@@ -35,13 +35,15 @@ Blocks = dict[str, dict[str, Any]]
 
 
 def choose_power(draft: Draft, person: Person | None) -> None:
-    """Give each node without a BMC the power control that the user chooses, or list the choices below it."""
+    """Give each node without a BMC the power control that the user chooses, or list the choices once."""
     machines = draft.without_bmc
     chosen = _asked(machines, person) if machines and person is not None else None
-    for name, machine in machines.items():
-        if chosen is None:
-            _list_choices(draft, name, machine)
-        elif not chosen.get(name):
+    if chosen is None:
+        for hypervisor in dict.fromkeys(machine.hypervisor for machine in machines.values()):
+            _list_choices(draft, hypervisor)
+        return
+    for name in machines:
+        if not chosen.get(name):
             draft.note("nodes", name, line="no power control: tests lose this node by isolation, and cut no power")
         else:
             for key, block in chosen[name].items():
@@ -49,21 +51,25 @@ def choose_power(draft: Draft, person: Person | None) -> None:
             draft.unread.pop(("nodes", name, "bmc"), None)
 
 
-def _list_choices(draft: Draft, name: str, machine: Machine) -> None:
-    agents = AGENTS.get(machine.hypervisor, ("fence_NAME",))
-    found = f"this node is a VM ({machine.hypervisor})" if machine.hypervisor else "no BMC was found"
-    draft.lack("nodes", name, line=f"{found}; without one of these lines, tests lose it by isolation")
-    choices: list[dict[str, Any]] = [
-        {"bmc": _agent_block(agent, "ADDRESS", _plug(agent, name, machine) or "PLUG", _LOGIN, _OPTIONS.get(agent, {}))}
-        for agent in agents
-    ]
-    if not machine.hypervisor:
-        choices.insert(0, {"bmc": {"address": "ADDRESS", **_LOGIN}})
-        choices += [{"pdu": {"off": ["COMMAND"], "on": ["COMMAND"]}}, {"operator": {"who": "NAME"}}]
-    for choice in choices:
-        draft.note("nodes", name, line=f"  {in_line(choice)[1:-1]}")
-    if "fence_pve" in agents:
-        draft.note("nodes", name, line=_OWN_CERTIFICATE)
+def _list_choices(draft: Draft, hypervisor: str) -> None:
+    """List the choices for all nodes on that kind of hypervisor; with none, for those on hardware."""
+    machines = {name: machine for name, machine in draft.without_bmc.items() if machine.hypervisor == hypervisor}
+    found = f"no BMC was found on {', '.join(machines)}"
+    if hypervisor:
+        found += f" (virtual, {hypervisor})"
+    draft.lack("nodes", line=f"{found}; give each one of these keys, or tests lose it by isolation")
+    if not hypervisor:
+        draft.note("nodes", line=f"  bmc: {in_line({'address': 'ADDRESS', **_LOGIN})}")
+    for agent in AGENTS.get(hypervisor, ("fence_NAME",)):
+        line = f"  bmc: {in_line(_agent_block(agent, 'ADDRESS', 'PLUG', _LOGIN, _OPTIONS.get(agent, {})))}"
+        plugs = {name: plug for name, machine in machines.items() if (plug := _plug(agent, name, machine))}
+        if plugs:
+            line += f"  # PLUG is probably {in_line(plugs)}"
+        if agent == "fence_pve":
+            line += f"  # {_OWN_CERTIFICATE}"
+        draft.note("nodes", line=line)
+    if not hypervisor:
+        draft.note("nodes", line='  pdu: {"off": [COMMAND], "on": [COMMAND]}  # or by hand, operator: {who: NAME}')
 
 
 def _asked(machines: Mapping[str, Machine], person: Person) -> Blocks | None:

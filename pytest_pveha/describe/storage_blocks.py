@@ -99,8 +99,8 @@ def restores_onto(source: Source, draft: Draft, onto: Defined) -> None:
     draft.put("backup", "restore", "storage", value=onto.name, guess="it takes disks like those of HA guests")
     line = "checksum_file: /etc/os-release  # a constant file of every guest; a larger one proves more"
     draft.lack("backup", "restore", line=line)
-    draft.lack("backup", "restore", line="check_inside: true  # compare units and ports with the original's")
-    draft.lack("backup", "restore", line="budget: 2 h  # restore as many guests in each run as fit")
+    line = "`check_inside: true` compares units and ports with the original's; `budget: 2 h` restores more guests"
+    draft.note("backup", "restore", line=line)
     draft.put("objectives", "restore_rto", value="1 h", guess="what you promise")
 
 

@@ -31,7 +31,7 @@ class YamlText:
 
     def inventory(self, head: Iterable[str]) -> str:
         """Return the whole file."""
-        lines = [*(f"# {line}".rstrip() for line in head), ""]
+        lines = [f"# {line}".rstrip() for line in head]
         for name in Inventory.model_fields:
             if name in self._draft.data:
                 lines += self.entry((name,), self._draft.data[name])

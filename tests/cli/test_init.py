@@ -406,3 +406,12 @@ def test_mistakes_on_the_command_line(shell: Shell) -> None:
         assert done.code == 4, shlex.join(words)
         assert why in done.err
         assert len(done.err.splitlines()) == 1
+
+
+@pytest.mark.slow
+def test_the_inventory_is_also_short_with_ceph_and_without_bmcs(tmp_path: Path) -> None:
+    played = OFFICE + "  bmcs: [{state: absent}]\n  storages: {vms: {type: rbd}}\nceph: {}\n"
+    with undescribed(tmp_path, played) as site:
+        _, path = described(site, "office.yml")
+    assert [node.bmc for node in load(path).model.nodes.values()] == [None] * 3
+    assert len(path.read_text().splitlines()) <= 60

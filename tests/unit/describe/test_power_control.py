@@ -71,6 +71,13 @@ def test_without_questions_the_choices_are_only_listed() -> None:
         assert all(word in YamlText(draft).inventory([]) for word in wanted)
 
 
+def test_the_choices_take_four_lines_however_many_nodes_lack_a_bmc() -> None:
+    draft = site()
+    before = YamlText(draft).inventory([]).count("\n")
+    choose_power(draft, None)
+    assert YamlText(draft).inventory([]).count("\n") == before + 4
+
+
 def test_commands_may_switch_some_nodes_only() -> None:
     first, second = chosen(site(), "command", "plug 1 off", "plug '1' on", "", "")
     assert first.pdu is not None
