@@ -86,6 +86,8 @@ class Entry:
     """The failovers and boots that the run measured."""
     identities: Mapping[str, str] = field(default_factory=dict)
     """Guest → what tells it from other guests that have had its number."""
+    not_emptied: tuple[str, ...] = ()
+    """The nodes that it tried in vain to empty."""
 
     def without(self, sids: Collection[str]) -> Entry:
         """Return the entry without the proofs and the boots of these guests."""
@@ -127,6 +129,7 @@ class Entry:
             "test_guests": list(self.test_guests),
             "times": self.times.to_json(),
             "identities": dict(self.identities),
+            "not_emptied": list(self.not_emptied),
         }
 
     @classmethod
@@ -164,6 +167,7 @@ class Entry:
             test_guests=tuple(content["test_guests"]),
             times=RecoveryTimes.from_json(content["times"]),
             identities=content["identities"],
+            not_emptied=tuple(content["not_emptied"]),
         )
 
 
@@ -213,6 +217,7 @@ def entry(folder: str, lines: list[Line], verdict: Mapping[str, Any]) -> Entry:
         test_guests=tuple(strings(mapping(verdict.get("production")).get("test_guests"))),
         times=recovery_times.measured(facts),
         identities=_identities(facts),
+        not_emptied=tuple(note.not_emptied for _, note in of_kind(lines, Note) if note.not_emptied),
     )
 
 

@@ -22,20 +22,28 @@ class _Standing(NamedTuple):
     """Why a node can wait, with the weightiest reason first. Runs count by their place in the history."""
 
     nothing_to_repeat: bool
-    tested_in: int
+    last_turn: int
     all_proofs: list[int]
     """The newest first. Of nodes that the same run tested, the one that had fewer tests is next."""
 
 
 def node_turns(history: History, nodes: Collection[str]) -> dict[str, int]:
-    """Return how many of these nodes come before each. The oldest proof is first, but a failed node keeps its turn."""
+    """Return how many of these nodes come before each. The oldest proof is first, but a failed node keeps its turn.
+
+    A node that couldn't be emptied has had its turn. Otherwise an unattended job would never reach the others.
+    """
     places = {run.run: place for place, run in enumerate(history.runs)}  # a simulated clock begins anew each time
-    tested = {node: places[run.past.run] for node, run in _last_tested(history).items()}
-    failed = tested.keys() - last_proven(history).keys()
+    last_turn = {node: places[run.past.run] for node, run in _last_tested(history).items()}
+    failed = last_turn.keys() - last_proven(history).keys()
+    for run in (*history.entries, *history.killed):
+        for node in run.not_emptied:
+            if places[run.past.run] > last_turn.get(node, -1):
+                last_turn[node] = places[run.past.run]
+                failed.discard(node)
 
     def standing(node: str) -> _Standing:
         proofs = [places[proof.run] for proof in history.proofs if proof.cell.subject == node and proof.cell.role]
-        return _Standing(node not in failed, tested.get(node, -1), sorted(proofs, reverse=True))
+        return _Standing(node not in failed, last_turn.get(node, -1), sorted(proofs, reverse=True))
 
     queue = sorted(map(standing, nodes))
     return {node: queue.index(standing(node)) for node in nodes}

@@ -15,8 +15,9 @@ from pytest_pveha.history import History
 from pytest_pveha.inventory import InventoryFile, grants, production_refusal
 from pytest_pveha.planning.coming_guests import homes_on
 from pytest_pveha.planning.decision import Knowledge
+from pytest_pveha.planning.pace import read_pace
 from pytest_pveha.planning.pins import Pins, by_node, hits_production, with_test_guests, without_network
-from pytest_pveha.planning.preview import only_plans, studied
+from pytest_pveha.planning.preview import Preview, only_plans, studied
 from pytest_pveha.planning.strikes import faults_granted
 from pytest_pveha.planning.trials import with_trials
 from pytest_pveha.run.evacuations import NOT_GRANTED, Evacuations
@@ -65,9 +66,13 @@ class PinnedTests:
         return not (lists or option.markexpr == "readiness" or self._config.getoption("--pveha-no-connect"))
 
     def arrange(
-        self, tests: Sequence[SuiteTest], history: History, *, reorder: bool
+        self, tests: Sequence[SuiteTest], history: History, *, reorder: bool, one_run: bool = True
     ) -> tuple[list[SuiteTest], dict[SuiteTest, Finding]]:
-        """Pin the tests to their nodes. Return those that stay, in their new order, and why the others don't."""
+        """Pin the tests to their nodes. Return those that stay, in their new order, and why the others don't.
+
+        Args:
+            one_run: False if they are still to be distributed over several runs, so that they have no price yet.
+        """
         inventory, own = self.inventory, self.staging.guests
         if self._earlier is not None:
             return self._arrange_update(tests, history, self._earlier), {}
@@ -79,8 +84,10 @@ class PinnedTests:
                         hitting = (test for test in tests if hits_production(test, inventory))
                         gone |= dict.fromkeys(hitting, SPARES_PRODUCTION(mode=inventory.production))
                         tests = by_node(tests, inventory.production) if reorder else tests
-                        pins = self._pins(site, known)
-                        pins.give([test for test in tests if test not in gone])
+                        pins, staying = self._pins(site, known), [test for test in tests if test not in gone]
+                        pins.give(staying)
+                        if one_run:
+                            pins = self._affordable(pins, staying, site)
                         gone |= pins.left_out
                         self.staging = replace(
                             self.staging,
@@ -98,6 +105,21 @@ class PinnedTests:
         ours = inventory.own_ids.intersection
         self.staging = replace(self.staging, to_back_up=ours(restored), to_move=ours(moved))
         return tests, gone
+
+    def _affordable(self, pins: Pins, tests: Sequence[SuiteTest], site: Site) -> Pins:
+        """Pass over the nodes whose price is above the consent's ``max_downtime``. A new consent asks for more."""
+        consent = self.inventory.model.consent
+        if self._new_consent or consent is None or consent.max_downtime is None:
+            return pins
+        preview, pace = Preview(self._config, self.inventory), read_pace(site, self.staging.guests)
+        known = Knowledge(self.inventory, pins.known.history, pins.known.scene)  # as a run has it for its price
+
+        def downtimes(tried: Pins) -> dict[str, float]:
+            kept = [test for test in tests if test not in tried.left_out]
+            document = preview.priced({}, kept, known, pace, {}, replace(self.staging, emptied=tuple(tried.emptied)))
+            return {row["id"]: row["downtime"] for row in document["price"]["guests"]}
+
+        return pins.within(consent.max_downtime, tests, downtimes)
 
     def _arrange_update(self, tests: Sequence[SuiteTest], history: History, earlier: Earlier) -> list[SuiteTest]:
         try:

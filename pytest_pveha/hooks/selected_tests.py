@@ -398,7 +398,7 @@ class SelectedTests:
         If the consent refuses all destructive tests, they stay, and the run says why it refuses them.
         """
         assert self._staged is not None
-        kept = self._arranged(in_order(tests, {}))
+        kept = self._arranged(in_order(tests, {}), one_run=False)
         refused = list(filter(self._staged.refused_by_consent, kept))
         for test in tests:
             test.pin = Pin()  # each night chooses its own nodes
@@ -411,11 +411,11 @@ class SelectedTests:
         tests = suite_tests(items)
         _take_places(items, tests, self._arranged(tests))
 
-    def _arranged(self, tests: list[SuiteTest]) -> list[SuiteTest]:
+    def _arranged(self, tests: list[SuiteTest], *, one_run: bool = True) -> list[SuiteTest]:
         """Group the tests by the node that is emptied for them, and leave out those that can't spare production."""
         if self._staged is None or not self._staged.staging.guests:
             return tests
-        kept, gone = self._staged.arrange(tests, self._history, reorder=self.campaign is None)
+        kept, gone = self._staged.arrange(tests, self._history, reorder=self.campaign is None, one_run=one_run)
         for test, reason in gone.items():
             rows = self._not_applicable if reason.verdict == why.NOT_APPLICABLE.verdict else self._not_granted
             rows.append(test.row(reason))

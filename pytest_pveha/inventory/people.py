@@ -155,7 +155,7 @@ class Consent(Block):
     """Guests that can't migrate live, and may be restarted or shut down cleanly to empty their node. Any other such
     guest protects its node. `pveha plan` proposes containers, and with `--shutdowns` the others too."""
     max_downtime: PositiveDuration | None = None
-    """Longest total downtime of one guest in one run. If the plan's price is higher, nothing is touched."""
+    """Longest total downtime of one guest in one run. A node with a higher price isn't tested."""
     never_touch: NeverTouch = Field(default_factory=NeverTouch)
     """Targets that no fault may reach, whatever else is allowed."""
     approval: Approval | None = None

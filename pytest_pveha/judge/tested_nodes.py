@@ -12,6 +12,9 @@ from pytest_pveha.terms.verdicts import UNCOUNTED, worst
 
 UNTESTED: Final = "not proven"
 
+NO_TURN: Final = "node passed over"
+"""The id under which a verdict lists why a node wasn't chosen for tests."""
+
 _PLANNED: Final = ("clean-reboot", "clean-power-off")
 
 

@@ -23,7 +23,7 @@ from pytest_pveha.judge.recorded import NOT_THERE
 from pytest_pveha.judge.records import Facts, gather
 from pytest_pveha.judge.requirements import Answered, answers
 from pytest_pveha.judge.restores import restores
-from pytest_pveha.judge.tested_nodes import node_verdicts
+from pytest_pveha.judge.tested_nodes import NO_TURN, node_verdicts
 from pytest_pveha.judge.time_spent import Spent, spent
 from pytest_pveha.record.journal import Line
 from pytest_pveha.record.kinds import Draw, GateCheck, NodeUpdate, RecordedApproval, SnapshotLine, UpdatedSoftware
@@ -226,6 +226,7 @@ def judge(lines: Sequence[Line]) -> Verdict:
         *((GATE, finding) for finding in recorded.untold(recorded.of_checks(facts.other_checks, levels))),
         *_not_there(facts),
         *trials.ungranted(opened),
+        *((NO_TURN, why) for why in opened.without_turn),
         *left_out,
     ]
     return Verdict(

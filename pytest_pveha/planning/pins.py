@@ -21,7 +21,7 @@ from pytest_pveha.planning.decision import Knowledge
 from pytest_pveha.planning.strikes import crashes_a_node
 from pytest_pveha.provision.ceph_writer import with_writer_elsewhere
 from pytest_pveha.provision.layout import OwnGuest, lay_out
-from pytest_pveha.run.evacuations import NOT_GRANTED, STOPS_NOT_GRANTED, Evacuations
+from pytest_pveha.run.evacuations import DOWNTIME_NOT_GRANTED, NOT_GRANTED, STOPS_NOT_GRANTED, Evacuations
 from pytest_pveha.run.plan import spares_guests
 from pytest_pveha.run.read_only import visited
 from pytest_pveha.scenario.objectives import tier_of_test_guest
@@ -155,6 +155,10 @@ class _Rank(NamedTuple):
     is_master: bool
 
 
+Downtimes = Callable[["Pins"], Mapping[str, float]]
+"""Returns each guest's seconds of downtime by the plan's price, for the pins that the tests have now."""
+
+
 @dataclass
 class Pins:
     """Gives each test that hits a node its node, so that production moves as seldom as possible.
@@ -173,19 +177,21 @@ class Pins:
     """Whether it may also ask for shutdowns."""
     chosen: Mapping[SuiteTest, str] = field(default_factory=dict)
     """The tests whose node is decided already."""
-    emptied: list[Evacuation] = field(default_factory=list)
+    too_costly: Mapping[str, Finding] = field(default_factory=dict)
+    """The nodes whose guests would be down for longer than the consent allows."""
+    emptied: list[Evacuation] = field(init=False, default_factory=list)
     """Each time that a node is emptied, in order."""
-    left_out: dict[SuiteTest, Finding] = field(default_factory=dict)
+    left_out: dict[SuiteTest, Finding] = field(init=False, default_factory=dict)
     """The tests for which no further node is left."""
-    later_turns: list[Evacuation] = field(default_factory=list)
+    later_turns: list[Evacuation] = field(init=False, default_factory=list)
     """How later runs will empty the other nodes. Only a plan that asks for a consent has them."""
-    without_turn: list[Finding] = field(default_factory=list)
+    without_turn: list[Finding] = field(init=False, default_factory=list)
     """Why some of the other nodes can't be emptied in later runs either."""
-    _due: set[str] = field(default_factory=set)
+    _due: set[str] = field(init=False, default_factory=set)
     """The nodes with the oldest proof that can be tested, until the run has lost one of them."""
-    _now: str = ""
+    _now: str = field(init=False, default="")
     """The node that is empty after the tests so far."""
-    _had: dict[str, set[str]] = field(default_factory=dict)
+    _had: dict[str, set[str]] = field(init=False, default_factory=dict)
     """Test → the nodes that it has had in its other roles."""
 
     def give(self, tests: Sequence[SuiteTest]) -> None:
@@ -202,8 +208,39 @@ class Pins:
             pin = self._pin(judging, fits[name].__getitem__, misfits)
             for test in judging:
                 test.pin = pin
-        if self.emptied:
+        if self.emptied or self.too_costly:
             self._look_ahead(node for node in nodes if any(fit[node] is not Fit.BARRED for fit in fits.values()))
+
+    def within(self, limit: float, tests: Sequence[SuiteTest], downtimes: Downtimes) -> Pins:
+        """Pin the tests again until no guest is down for more than ``limit`` seconds, and return the new pins.
+
+        If no choice of nodes achieves that, the first one stays, and the run refuses its price as a whole.
+        """
+        pins, first = self, {test: test.pin for test in tests}
+        while costly := self._above(limit, downtimes(pins)):
+            further = costly.keys() - pins.too_costly.keys()
+            pins = replace(self, too_costly={**costly, **pins.too_costly})
+            pins.give(tests)
+            if not further or not pins._taken:
+                for test in tests:
+                    test.pin = first[test]
+                return self
+        return pins
+
+    def _above(self, limit: float, downtimes: Mapping[str, float]) -> dict[str, Finding]:
+        """Return a refusal for each node with a guest whose downtime exceeds the limit."""
+        guests: dict[str, list[str]] = {}
+        for guest in self.known.scene.guests:
+            if guest.node and downtimes.get(guest.id, 0) > limit:
+                guests.setdefault(guest.node, []).append(guest.id)
+        return {
+            node: DOWNTIME_NOT_GRANTED(node, guests=sids, downtime=max(downtimes[sid] for sid in sids), limit=limit)
+            for node, sids in guests.items()
+        }
+
+    @property
+    def _taken(self) -> set[str]:
+        return {node for nodes in self._had.values() for node in nodes}
 
     @cached_property
     def _turns(self) -> dict[str, int]:
@@ -226,7 +263,11 @@ class Pins:
             evacuation, refused = self.evacuations.of(node), self.evacuations.refusals(node)
             if self._asks_for(node):
                 refused = tuple(why for why in refused if why.code not in NOT_GRANTED)
-            if refused:
+            if refused and node in self._taken:  # its guests crash, so it has its turn without being emptied
+                continue
+            if node in self.too_costly:
+                self.without_turn.append(self.too_costly[node])
+            elif refused:
                 self.without_turn.append(refused[0])
             elif self.asking:
                 self.later_turns.append(evacuation)
@@ -335,6 +376,8 @@ class Pins:
         return list(self.known.inventory.model.nodes)
 
     def _refusals(self, test: SuiteTest, node: str) -> tuple[Finding, ...]:
+        if node in self.too_costly:
+            return (self.too_costly[node],)
         emptied_before = any(earlier.node == node for earlier in self.emptied)
         if emptied_before or not self._empties(test, node):
             return ()

@@ -134,6 +134,8 @@ class RunOpen(LineData):
     """Selected tests that are not proven because the site lacks redundancy."""
     not_asked: Later[Sequence[ListedTest]] = ()
     """Readiness tests that weren't selected."""
+    without_turn: Omitted[Sequence[Finding]] = ()
+    """Why some nodes weren't chosen for tests."""
     objectives: Mapping[str, Any] = field(default_factory=dict)
     guests: Omitted[Mapping[str, Any] | None] = None
     """The cluster's guests, if the inventory selects them by rules."""
@@ -308,6 +310,8 @@ class Note(LineData):
     """Whether the run put this right itself. The verdict lists it."""
     postponed: Omitted[bool] = False
     """Whether the time or the state of the site kept the test from its turn."""
+    not_emptied: Omitted[str] = ""
+    """The node that the run tried in vain to empty."""
     undo: Omitted[Mapping[str, str] | None] = None
     """How to undo a change that a test is about to make by a handle's method."""
     undone: Omitted[bool] = False

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from pytest_pveha.judge import classic, endings
 from pytest_pveha.judge.rules import RULES
+from pytest_pveha.judge.tested_nodes import NO_TURN
 from pytest_pveha.judge.verdict import NOT_RUN
 from pytest_pveha.report import alerts, come_back, means, production, stalls, tested_nodes, update, words
 from pytest_pveha.report.compared import Since, day, since
@@ -381,7 +382,10 @@ def _failed(verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]], name
 def _gaps(verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]]) -> Iterator[Open]:
     """Yield what the run didn't try to prove, most important first, with how to prove it."""
     judged = {test["id"] for test in tests}
-    rest = [item for item in verdict["not_proven"] if item["id"] not in judged and item["id"] != RUN]
+    for item in verdict["not_proven"]:
+        if item["id"] == NO_TURN:
+            yield Open(f"A node was passed over: {item['reason']}", item["finding"]["remedy"])
+    rest = [item for item in verdict["not_proven"] if item["id"] not in {*judged, RUN, NO_TURN}]
     missing = Counter((item["reason"], item["finding"]["remedy"]) for item in rest if _is_not_selected(item))
     for (reason, remedy), count in missing.items():
         yield Open(f"{_tests(count)} {reason}", remedy)

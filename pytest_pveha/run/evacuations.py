@@ -38,6 +38,12 @@ MOVES_NOT_GRANTED = define(
     "List them under `guests` or `consent.bystanders`, and not under `consent.never_touch`",
     "unsafe",
 )
+DOWNTIME_NOT_GRANTED = define(
+    "downtime-not-granted",
+    "testing {subject} may take down {guests} for {downtime:duration}, and consent.max_downtime is {limit:duration}",
+    "Have a longer downtime granted, or select fewer tests. `pveha plan --consent` proposes a limit",
+    "unsafe",
+)
 MUST_NOT_STOP = define(
     "guest-must-not-stop",
     "{subject} can't be emptied, because {guest} can't migrate live and must not be stopped",

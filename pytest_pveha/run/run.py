@@ -268,6 +268,7 @@ class Run:
                 waived=ListedTest.each(plan.waived),
                 unprovable=ListedTest.each(plan.unprovable),
                 not_asked=ListedTest.each([*plan.not_asked, *plan.not_granted]),
+                without_turn=plan.staging.without_turn,
                 objectives=as_json(self.declared),
                 guests=found_to_json(self.declared.found),
                 guests_before=found_to_json(plan.history.guests(when_tested=True)),

@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import Any
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import PreflightRefused, PvehaError, StopAsked
+from pytest_pveha.errors import PreflightRefused, PvehaError, StopAsked, Unrecorded
 from pytest_pveha.failover.evacuation import Evacuation
 from pytest_pveha.handles.connect import guest_of
 from pytest_pveha.handles.guest import Guests
@@ -29,7 +29,7 @@ from pytest_pveha.passes import one_pass
 from pytest_pveha.provision.creation import back_up, create
 from pytest_pveha.provision.own_guest import CONTENT_FILE
 from pytest_pveha.record.journal import of_kind
-from pytest_pveha.record.kinds import ChangeLine, FaultInject, FaultPlan, TestClose, TestOpen, Trial
+from pytest_pveha.record.kinds import ChangeLine, FaultInject, FaultPlan, Note, TestClose, TestOpen, Trial
 from pytest_pveha.record.open_runs import open_faults
 from pytest_pveha.run.backup_jobs import wait_for_backups
 from pytest_pveha.run.ending import Ending
@@ -158,6 +158,8 @@ class Stage:
         except (PvehaError, AssertionError) as error:
             self._give_up(node, refusal(NOT_EMPTIED, f"{node} couldn't be emptied: {error}"))
         if node in self._refused:
+            with suppress(Unrecorded):  # the run ends for it
+                Note(f"{node} wasn't emptied, so other nodes are next", not_emptied=node).write_to(self._observer.write)
             raise self._refused[node]
         self._changed()
 

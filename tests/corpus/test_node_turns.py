@@ -6,11 +6,13 @@ from dataclasses import replace
 
 import pytest
 
+from pytest_pveha.history.entry import Entry, entry
 from pytest_pveha.history.turns import last_proven, node_turns
 from pytest_pveha.judge.coverage import Cell, Proof
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.report import tested_nodes
 from pytest_pveha.report.summary import summarise
+from pytest_pveha.run.evacuations import DOWNTIME_NOT_GRANTED
 from pytest_pveha.scenario.roles import Hits, cast, leaders
 from tests.corpus.journals import journal
 from tests.sim.moves_kit import after
@@ -56,3 +58,35 @@ def test_nodes_that_are_not_emptied_take_turns_and_the_master_hands_over_last() 
         master = next(iter(leaders("other-1", NODES, master, {}, turns=turns)), master)
         taken.append(cast("other-1", NODES, master, {}, Hits(turns=turns)))
     assert taken == ["pve2", "pve3", "pve1"]
+
+
+@pytest.mark.parametrize(
+    ("runs", "place"),
+    [
+        ([{"pve2": "accepted"}, {}], 2),
+        ([{"pve1": "rejected"}, {}], 2),
+        ([{}, {"pve1": "rejected"}], 0),
+        ([{}, {}, {"pve2": "accepted"}, {"pve3": "accepted"}], 0),
+    ],
+)
+def test_a_node_that_could_not_be_emptied_waits_for_one_round(runs: list[dict[str, str]], place: int) -> None:
+    history = after(*runs)
+    first, second, *later = history.entries
+    history = replace(history, entries=(first, replace(second, not_emptied=("pve1",)), *later))
+    assert node_turns(history, NODES)["pve1"] == place
+    assert "pve1" not in last_proven(history)
+
+
+def test_the_store_keeps_which_node_was_not_emptied() -> None:
+    lines = list(journal("real/308eb093"))
+    lines.insert(-1, replace(lines[-1], kind="note", data={"text": "", "not_emptied": "pve3"}))
+    row = entry("folder", lines, {}).to_json()
+    assert Entry.from_json(row).not_emptied == ("pve3",)
+
+
+def test_the_report_says_why_a_node_got_no_turn_and_keeps_its_verdict() -> None:
+    opened, *rest = journal("real/45776556")
+    why = DOWNTIME_NOT_GRANTED("pve2", guests=["ct:120"], downtime=80, limit=30)
+    verdict = judge([replace(opened, data={**opened.data, "without_turn": [why.to_json()]}), *rest]).to_json()
+    assert verdict["verdict"] == judge([opened, *rest]).to_json()["verdict"]
+    assert why.text in str(summarise(verdict, {}))

@@ -171,6 +171,20 @@ def test_changed_guests_are_lines_in_the_next_report(here: Place) -> None:
 
 
 @pytest.mark.slow
+def test_a_node_above_the_price_is_passed_over_and_named(here: Place) -> None:
+    guests = [TAGGED, {"id": "vm:101", "node": "pve1"}]
+    inventory = by_rules(here, guests, max_downtime="30 s")
+
+    done = whole_run.ended(inventory, here, "--pveha-scope=all", suites=POWER_LOSS)
+
+    assert done.returncode == 0, done.output
+    verdict = json.loads((here.latest / "verdict.json").read_text())
+    assert verdict["nodes"] == {"pve1": "accepted", "pve2": "not proven", "pve3": "accepted"}
+    assert counts(verdict["stops"], "guest") == {"vm:101": (0, 0, 2)}
+    assert "passed over: testing pve2" in (here.latest / "report.html").read_text()
+
+
+@pytest.mark.slow
 def test_above_the_price_nothing_is_touched(here: Place) -> None:
     inventory = by_rules(here, [TAGGED], max_downtime="30 s")
 

@@ -236,6 +236,7 @@ def test_no_guest_is_moved_to_where_its_vlan_is_missing(from_the_start):
     with pytest.raises(PreflightRefused, match=VLAN):
         night.empty()
     assert night.told("guest_migrated") == []
+    assert [line.data["not_emptied"] for line in night.lines if "not_emptied" in line.data] == ["pve2"]
 
 
 def test_a_guest_that_was_shut_down_does_not_wait_for_the_trial():

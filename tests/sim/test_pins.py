@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
@@ -178,3 +179,23 @@ def test_the_line_in_a_refusal_can_be_pasted(tmp_path: Path) -> None:
     (refusal,) = site.evacuations().refusals("pve1")
     site.file.write_text(site.file.read_text().replace('"clean_stops": ["ct:200"]', refusal.remedy.split("`")[1]))
     assert load(site.file).model.consent.clean_stops == ("ct:200", "vm:110")
+
+
+@pytest.mark.parametrize(
+    ("seconds", "taken", "passed_over"),
+    [
+        ((60, 61, 61), "pve1", []),
+        ((61, 60, 0), "pve2", ["pve1"]),
+        ((61, 61, 0), "pve3", ["pve1", "pve2"]),
+        ((61, 61, 61), "pve1", []),  # the run refuses this price
+    ],
+)
+def test_the_turn_passes_to_a_node_whose_price_fits(tmp_path: Path, seconds, taken, passed_over) -> None:
+    site = Moving(tmp_path)
+    test = loss(site)
+    first = pinned(site, test, proven=NODES)
+    first.known.scene = replace(SCENE, guests=[SimpleNamespace(id=f"on {node}", node=node) for node in NODES])
+    pins = first.within(60, [test], lambda _: {f"on {test.pin.node}": seconds[NODES.index(test.pin.node)]})
+    assert (test.pin.node, test.pin.refused, [one.node for one in pins.emptied]) == (taken, (), [taken])
+    assert [why.subject for why in pins.without_turn] == passed_over
+    assert first.within(60, [test], lambda _: {"on pve1": 61}) is first, "no other node avoids this downtime"
