@@ -401,7 +401,7 @@ class NooutSet(Fault):
         nodes = observer.site.nodes
         room = nodes[self.victim].room if self.victim else ""
         others = sorted((node for node in nodes if node.name != self.victim), key=lambda node: node.room == room)
-        script = (quote(*shell.words("osd", "unset", "noout")),)
+        script = (quote(*self._unsetting),)
         undos = tuple(Undo(node.name, script, outlives_reboot=True) for node in others)
         return DeadMan(undos, min(2, len(undos)))
 
@@ -418,6 +418,10 @@ class NooutSet(Fault):
     def healed(self, observer: Observer) -> Answer:
         return no("noout is still set") if self._set(observer) else yes("noout is not set")
 
+    @property
+    def _unsetting(self) -> tuple[str, ...]:
+        return shell.words("osd", "unset", "noout")
+
     def _set(self, observer: Observer) -> bool:
         return "noout" in _map(observer, *observer.site.nodes.names[:1]).flags
 
@@ -428,6 +432,55 @@ def noout(faults: Faults, sake: Node, *, at_most: str = "120 min") -> Broken:
     return in_force(faults, NooutSet(sake.name), [sake.name], at_most, dies=False)
 
 
+@dataclass(frozen=True, slots=True)
+class OsdNooutSet(NooutSet):
+    """Set ``noout`` for one node's OSDs, as during its update.
+
+    Blast radius: nothing, and Ceph still rebuilds other OSDs. Undo: remove the flag from these OSDs. Survives reboots.
+    """
+
+    kind = "osd-noout"
+    family = "maintenance"
+    danger = Danger.MAINTENANCE
+    undo = "on any node, for each of these OSDs: ceph osd rm-noout N"
+
+    osds: tuple[int, ...] = ()
+
+    @classmethod
+    def of(cls, observer: Observer, node: str) -> OsdNooutSet:
+        """Leave out the OSDs that have the flag already, because it is a colleague's. Raises SiteError."""
+        site = observer.site
+        osds = set(site.ceph.daemons(site.nodes.names).osds.get(node, ()))
+        return cls(node, tuple(sorted(osds - _with_noout(observer, node))))
+
+    @property
+    def reach(self) -> Reach:
+        return Reach(frozenset(), costs_membership=False)
+
+    def preflight(self, observer: Observer) -> None:
+        if self._set(observer):
+            raise refusal(SITE_CHANGING, f"somebody has just set noout for an OSD of {self.victim}")
+
+    def inject(self, observer: Observer) -> None:
+        setting = shell.words("osd", "add-noout", *map(str, self.osds))
+        _by_any(observer, lambda node: node.act(observer.site.clock.deadline(ASK), *setting))
+
+    def heal(self, observer: Observer) -> None:
+        if self._set(observer):
+            _by_any(observer, lambda node: node.act(observer.site.clock.deadline(ASK), *self._unsetting))
+
+    @property
+    def _unsetting(self) -> tuple[str, ...]:
+        return shell.words("osd", "rm-noout", *map(str, self.osds))
+
+    def _set(self, observer: Observer) -> bool:
+        return not _with_noout(observer, self.victim).isdisjoint(self.osds)
+
+
+def _with_noout(observer: Observer, asked_last: str) -> set[int]:
+    return {osd.id for osd in _map(observer, asked_last).osds.values() if osd.noout}
+
+
 # --- shared ----------------------------------------------------------------------------------------------------------
 
 
@@ -436,7 +489,7 @@ def _map(observer: Observer, *but: str) -> OsdMap:
     return told_by(observer, lambda node: shell.osd_map(node, observer.site.clock.deadline(ASK)), but)
 
 
-def _by_any(observer: Observer, act: Callable[[Node], None]) -> None:
+def _by_any(observer: Observer, act: Callable[[Node], object]) -> None:
     """Act on the first node on which it works."""
     told_by(observer, act)
 

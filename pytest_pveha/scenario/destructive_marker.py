@@ -8,7 +8,7 @@ from typing import Any
 
 from pytest_pveha.errors import UsageError
 from pytest_pveha.faults.catalogue import by_kind
-from pytest_pveha.faults.ceph import NooutSet
+from pytest_pveha.faults.ceph import OsdNooutSet
 from pytest_pveha.faults.ceph_load import CephLoad
 from pytest_pveha.faults.means import injected
 from pytest_pveha.faults.process import ServiceStopped
@@ -59,7 +59,7 @@ class Declared:
         """Return the same with this site's stand-ins for a power cut, and without what it lacks or has switched off."""
         no_load = inventory.ceph is not None and not inventory.ceph.load.enabled
         may = tuple(kind for kind in self.may if not (no_load and kind == CephLoad.kind))
-        breaks = tuple(kind for kind in self.breaks if kind != NooutSet.kind or inventory.ceph is not None)
+        breaks = tuple(kind for kind in self.breaks if kind != OsdNooutSet.kind or inventory.ceph is not None)
         return replace(self, breaks=injected(breaks, inventory), may=injected(may, inventory))
 
     def with_another_master(self) -> Declared:

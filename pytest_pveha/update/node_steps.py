@@ -9,6 +9,7 @@ from dataclasses import replace
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.catalogue import Faults
+from pytest_pveha.faults.ceph import OsdNooutSet
 from pytest_pveha.faults.update import NodeUpdated
 from pytest_pveha.faults.verbs import in_force
 from pytest_pveha.handles import system
@@ -47,7 +48,9 @@ class NodeSteps:
         with ExitStack() as held:
             held.enter_context(self._rollout.run.stage.keeping_test_guests(self._node.name))
             if self._scenario.site.has_ceph:
-                held.enter_context(self._faults.noout(self._node))
+                noout = OsdNooutSet.of(self._scenario.observer, self._node.name)
+                if noout.osds:
+                    held.enter_context(in_force(self._faults, noout, [self._node.name], "120 min", dies=False))
             yield
 
     def run_command(self) -> None:

@@ -126,7 +126,7 @@ class Case:
 def matrix() -> list[Case]:
     """Every cell: after each line, and for a kill also right before it, when the act is done and not yet on record."""
     found = []
-    kinds = {kind.kind for kind in FAULTS.values()} - {"update"}  # tests/update kills whole updates
+    kinds = {kind.kind for kind in FAULTS.values()} - {"update", "osd-noout"}  # tests/update kills whole updates
     for fault in (*sorted(kinds), *OTHER_MEANS):
         for line in (*LINES, *ASKED.get(fault, ())):
             for way in WAYS:

@@ -35,6 +35,8 @@ class Osd:
     """Its address for the other OSDs."""
     up_from: int = 0
     """The epoch of the map since which it has been up. A new one means that it restarted or returned."""
+    noout: bool = False
+    """Whether this OSD itself has that flag."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -192,6 +194,7 @@ def _osd(row: JsonObject) -> Osd:
         public=public,
         back=back,
         up_from=row.count("up_from", 0),
+        noout="noout" in row.words("state"),
     )
 
 
