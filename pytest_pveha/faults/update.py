@@ -11,12 +11,18 @@ from pytest_pveha.clock import READ, LiveClock
 from pytest_pveha.errors import SiteError, UsageError
 from pytest_pveha.faults.shutdown import CleanReboot
 from pytest_pveha.faults.update_command import UpdateCommand, filled, typed
+from pytest_pveha.handles import system
 from pytest_pveha.handles.shell import quote
-from pytest_pveha.observe.answer import Answer, no, yes
+from pytest_pveha.observe.answer import Answer, never, no, yes
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.shutdowns import how_it_ended
 from pytest_pveha.terms.refusals import SITE_CHANGING, refusal
+from pytest_pveha.terms.updates import RESET
 
 _INSTALLERS = "^(dpkg|apt|apt-get|aptitude)$"
+
+_SSH_CUT_OFF = 255
+"""The exit code of ssh for its own errors, such as a lost connection (ssh(1))."""
 
 PAUSE = 0.5
 """Real seconds to wait while the command runs. A simulated site's time would otherwise race ahead of it."""
@@ -69,6 +75,31 @@ class NodeUpdated(CleanReboot):
             if site.nodes[self.node].ssh.run(quote("pgrep", _INSTALLERS), deadline=site.clock.deadline(READ)).stdout:
                 return f"apt or dpkg runs on {self.node}"
         return ""
+
+    def ended(self, observer: Observer) -> Answer:
+        observer.look()
+        work = self.work(observer)
+        return no(work) if work else yes("the command has ended")
+
+    def is_up(self, observer: Observer) -> Answer:
+        """Whether the node responds, and isn't shutting down."""
+        observer.look()
+        state = system.state(observer.site.nodes[self.node])
+        saw = f"systemd on {self.node} says {state}"
+        return no(saw) if state == system.STOPPING else yes(saw)
+
+    def succeeded(self, observer: Observer) -> Answer:
+        """Whether the ended command did its work. A reboot cuts SSH off, but so does a crash in the middle of dpkg."""
+        code, node = self.command.exit_code, observer.site.nodes[self.node]
+        how = "was killed" if code is None else f"ended with exit code {code}"
+        if code == 0:
+            return yes(f"it {how}")
+        if code == _SSH_CUT_OFF and node.boot_id() != self.boot_id:
+            ending, saw = how_it_ended(node, self.boot_id, observer.site.clock)
+            if ending != RESET:
+                return yes(f"it {how}, because it rebooted {self.node}")
+            how = f"{how}, because {self.node} was reset ({saw})"
+        return never(f"it {how}; its output is in {self.command.log}")
 
     def healing_marks(self, observer: Observer) -> Iterable[Hashable]:
         """An update counts as progress for as long as it lasts."""

@@ -25,7 +25,7 @@ from pytest_pveha.terms.tasks import HARD_STOPS, MIGRATIONS, POWER_OFF, What, ta
 CRASH, RESTART, MIGRATION = STOPS
 UNKNOWN: Final = "unknown"
 
-_SHUTDOWNS: Final = ("clean-reboot", "clean-power-off")
+_SHUTDOWNS: Final = ("clean-reboot", "clean-power-off", "update")
 """The kinds of fault in which a node shuts its guests down."""
 
 

@@ -15,7 +15,7 @@ UNTESTED: Final = "not proven"
 NO_TURN: Final = "node passed over"
 """The id under which a verdict lists why a node wasn't chosen for tests."""
 
-_PLANNED: Final = ("clean-reboot", "clean-power-off")
+_PLANNED: Final = ("clean-reboot", "clean-power-off", "update")
 
 
 def node_verdicts(tests: Sequence[CoveringTest], facts: Facts) -> dict[str, str]:

@@ -4,20 +4,16 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 
-from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.catalogue import Faults
 from pytest_pveha.faults.ceph import OsdNooutSet
 from pytest_pveha.faults.update import NodeUpdated
 from pytest_pveha.faults.verbs import in_force
-from pytest_pveha.handles import system
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe import ceph, upkeep
-from pytest_pveha.observe.answer import Answer, never, no, yes
 from pytest_pveha.observe.condition import Condition
-from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.progress import STALLED
 from pytest_pveha.record.open_runs import state_home
 from pytest_pveha.scenario.scenario import Scenario
@@ -58,15 +54,22 @@ class NodeSteps:
         name, fault = self._node.name, self._fault
         was_unproven = self._rollout.state(name) == UNPROVEN
         self._rollout.command_begins(name)
-        ended = Condition(f"the update of {name} has ended", self._ended, closely=True, limit=STALLED)
+        ended = Condition(
+            f"the update of {name} has ended", fault.ended, closely=True, limit=STALLED, progress=fault.healing_marks
+        )
+        succeeded = Condition(
+            f"the update of {name} has succeeded",
+            fault.succeeded,
+            code=COMMAND_FAILED,
+            fields={"subject": name},
+            limit=STALLED,
+        )
         try:
             with in_force(self._faults, fault, [name], "45 min"):
                 self._scenario.observer.tell("", f"the command writes to {fault.command.log}")
-                self._scenario.expect(
-                    replace(ended, code=COMMAND_FAILED, fields={"subject": name}, progress=fault.healing_marks)
-                )
-                if self._goes_down():
-                    self._scenario.expect(upkeep.rebooted(self._node, self._scenario.before))
+                self._scenario.expect(ended)
+                self._await_own_reboot()
+                self._scenario.expect(succeeded)
         finally:
             if fault.command.started or was_unproven:
                 self._rollout.note_versions(name)
@@ -82,21 +85,13 @@ class NodeSteps:
             self._rollout.note_versions(self._node.name)
             self._await_ceph()
 
+    def _await_own_reboot(self) -> None:
+        """A node that doesn't respond may be rebooting, or only restarting its SSH daemon."""
+        rebooted = upkeep.rebooted(self._node, self._scenario.before)
+        self._scenario.expect(replace(rebooted, name=f"node {self._node.name} is up", ask=self._fault.is_up))
+        if self._node.boot_id() != self._fault.boot_id:
+            self._scenario.expect(rebooted)
+
     def _await_ceph(self) -> None:
         if self._scenario.site.has_ceph:
             self._scenario.expect(ceph.clean())
-
-    def _goes_down(self) -> bool:
-        with suppress(SiteError):  # a node that is down already is waited for when the fault ends
-            return system.state(self._node) == system.STOPPING
-        return False
-
-    def _ended(self, observer: Observer) -> Answer:
-        observer.look()
-        if work := self._fault.work(observer):
-            return no(work)
-        command = self._fault.command
-        if command.exit_code == 0:
-            return yes("the command has ended with exit code 0")
-        how = "was killed" if command.exit_code is None else f"ended with exit code {command.exit_code}"
-        return never(f"it {how}; its output is in {command.log}")
