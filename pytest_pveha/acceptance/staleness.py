@@ -79,7 +79,7 @@ class Staleness:
             key: {node: value for node, value in nodes.items() if node in mapping(run.opened.get(key))}
             for key, nodes in self._by_node.items()
         }
-        then, now = run.state.software, software_of(same_nodes)
+        then, now = self._proven_software(run), software_of(same_nodes)
         if updates := differences(State(then), State({part: now.get(part, then[part]) for part in then})):
             return f"Updated since: {'; '.join(updates)}."
         declared = self.inventory.model.site.version
@@ -89,6 +89,17 @@ class Staleness:
         if newest.watched and not self.present.software.keys() >= self.nodes:  # it read the versions before the update
             return f"Run {newest.past.run} watched an update, and no run has read the versions since."
         return ""
+
+    def _proven_software(self, run: Source) -> dict[str, str]:
+        """A stopped update and its continuations count as one, with each node as it was when its turn was done."""
+        proven = {key: dict(mapping(run.opened.get(key))) for key in self._by_node}
+        later = [other for other in self.runs if other.path.name > run.path.name]
+        for node in (node for node, done in run.updated_nodes.items() if not done):
+            finishing = next((other for other in later if other.updated_nodes.get(node)), run)
+            for key, nodes in proven.items():
+                if node in nodes:
+                    nodes[node] = mapping(finishing.opened.get(key)).get(node, nodes[node])
+        return software_of(proven)
 
     def _too_old(self, run: Source) -> str:
         schedule = self.inventory.model.organisation

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.output import say
-from pytest_pveha.errors import SiteBusy, UsageError
+from pytest_pveha.errors import HealFailed, SiteBusy, UsageError
 from pytest_pveha.terms.updates import COMMAND, PLACEHOLDER
 
 if TYPE_CHECKING:
@@ -29,8 +29,8 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         description=(
             "Empties each node in turn, runs COMMAND on this machine with {node} and {address} replaced, reboots the "
             "node, proves it with test guests, and brings production back. It stops at the first failure, and never "
-            "interrupts COMMAND. Exit code 0: all nodes are updated; 1: rejected; 4: wrong inventory or option; "
-            "6: not proven; 7: a node has failed, and production stays away from it."
+            "interrupts COMMAND. Exit code 0: all nodes are updated; 1: a node has failed, and production stays away "
+            "from it; 4: wrong inventory or option; 6: not proven; 7: a node or a guest is still down."
         ),
     )
     parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the site's inventory")
@@ -94,10 +94,14 @@ def _hand_over(inventory: InventoryFile, continued: Path) -> None:
 
     if (holder := Lease(inventory.key).holder()) is not None:
         raise SiteBusy(f"process {holder} is using this site; wait until it has ended")
-    if continued.resolve() in open_runs(inventory.key, os.environ).list():
-        say(f"taking over from the update in {continued}")
-        accept = only_waits_for_proof(continued)
-        heal_site(inventory.path, by="pveha update", tell=lambda line: None, only=continued, accept=accept)
+    if continued.resolve() not in open_runs(inventory.key, os.environ).list() or only_waits_for_proof(continued):
+        return
+    say(f"healing what the update in {continued} has left")
+    try:
+        heal_site(inventory.path, by="pveha update", tell=lambda line: None, only=continued)
+    except HealFailed:
+        if not only_waits_for_proof(continued):
+            raise
 
 
 def _places(options: argparse.Namespace, prefix: str) -> list[str]:

@@ -25,7 +25,7 @@ from pytest_pveha.observe.questions import Contact
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.record.journal import Journal, Line, of_kind, read
 from pytest_pveha.record.kinds import ChangeLine, FaultPlan, Note, RunOpen, SnapshotLine, StageLine
-from pytest_pveha.record.open_runs import OpenFault, OpenRuns, open_faults
+from pytest_pveha.record.open_runs import OpenFault, OpenRuns, awaited_node, open_changes, open_faults
 from pytest_pveha.record.operator_questions import Desk
 
 
@@ -55,6 +55,8 @@ def heal(
         EvidenceError: the journal can't be read; or all was healed, but the journal couldn't be written.
     """
     path = run_dir / "journal.jsonl"
+    if not (accept or release):
+        _keep_seal(read(path, tolerant_tail=True))
     with _record(path, site, by) as record:
         lines = read(path, tolerant_tail=True)
         if release:
@@ -86,6 +88,17 @@ def heal(
                 f"`pveha heal` again"
             ) from error
     runs.remove(run_dir)
+
+
+def waits_for_proof(lines: list[Line]) -> str:
+    """Return the unproven node from which an update keeps production away; empty if it has left anything else."""
+    return "" if open_faults(lines) else awaited_node(open_changes(lines))
+
+
+def _keep_seal(lines: list[Line]) -> None:
+    """Raise HealFailed if healing could only add lines to a stopped update, whose results would no longer count."""
+    if node := waits_for_proof(lines):
+        raise HealFailed(f"{Unproven(node)}, so production stays on the other nodes. {Unproven(node).by_hand}")
 
 
 @contextmanager

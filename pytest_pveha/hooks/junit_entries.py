@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
+
 import pytest
 
 from pytest_pveha.judge.one_test import TestVerdict
 from pytest_pveha.judge.verdict import Verdict
 from pytest_pveha.report.junit import message, properties
-from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, UNCOUNTED
+from pytest_pveha.terms.updates import PROVEN, STATES, UNPROVEN
+from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, RUN, UNCOUNTED
 
 
 def _is_entry(test: TestVerdict) -> bool:
@@ -16,12 +19,23 @@ def _is_entry(test: TestVerdict) -> bool:
     return test.id in (ALERTS, COME_BACK, END) or (is_step and test.verdict not in ("accepted", *UNCOUNTED))
 
 
+def _cases(verdict: Verdict) -> Iterator[tuple[str, str | None, Iterable[tuple[str, object]]]]:
+    """Yield the name, the failure and the properties of each case."""
+    for entry in (test.to_json() for test in verdict.tests if _is_entry(test)):
+        failure = None if entry["verdict"] == "accepted" else message(entry)
+        yield entry["id"], failure, properties(entry, simulated=verdict.simulated)
+    for row in verdict.updated_nodes:
+        if row.state in (UNPROVEN, PROVEN):
+            reasons = [why for name, why in verdict.not_proven if name == RUN]
+            yield f"update[{row.node}]", "\n".join([f"{row.node}: {STATES[row.state]}", *reasons]), ()
+
+
 def add_entries(config: pytest.Config, verdict: Verdict) -> None:
     """Tell pytest's JUnit writer, and no other plugin, about the entries that are no tests of pytest."""
     writers = [plugin for plugin in config.pluginmanager.get_plugins() if type(plugin).__name__ == "LogXML"]
-    for entry in (test.to_json() for test in verdict.tests if _is_entry(test)):
-        name, values = f"pveha::{entry['id']}", properties(entry, simulated=verdict.simulated)
-        where, failure = (name, None, name), None if entry["verdict"] == "accepted" else message(entry)
+    for case, failure, values in _cases(verdict):
+        name = f"pveha::{case}"
+        where = (name, None, name)
         reports = (
             pytest.TestReport(name, where, {}, "failed" if failure else "passed", failure, "call"),
             pytest.TestReport(name, where, {}, "passed", None, "teardown", user_properties=values),

@@ -122,12 +122,14 @@ class PinnedTests:
         return pins.within(consent.max_downtime, tests, downtimes)
 
     def _arrange_update(self, tests: Sequence[SuiteTest], history: History, earlier: Earlier) -> list[SuiteTest]:
+        if self._trouble is not None:
+            return list(tests)
         try:
             turns.require_trials(self.staging)
             with studied(self.inventory, history, self.staging.guests) as (site, known):
                 versions = site.versions()
                 nodes = turns.nodes_in_turn(known, versions, earlier, new_consent=self._new_consent)
-                chosen = turns.with_nodes(tests, nodes, known, new_consent=self._new_consent)
+                chosen = turns.with_nodes(tests, nodes, known, earlier, new_consent=self._new_consent)
                 pins = replace(self._pins(site, known), chosen=chosen)
                 pins.give(list(chosen))
         except PvehaError as error:
@@ -135,7 +137,7 @@ class PinnedTests:
             return list(tests)
         kept = [test for test in chosen if test not in pins.left_out]
         turns.refuse_together(kept)
-        told = tuple(turns.announcement(nodes, versions))
+        told = tuple(turns.announcement(nodes, versions, earlier))
         self.staging = replace(self.staging, emptied=tuple(pins.emptied), update=told, taken_over=earlier.left)
         return kept
 

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from pytest_pveha.judge.endings import HEAL
 from pytest_pveha.judge.records import Facts
+from pytest_pveha.record.open_runs import awaited_node
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.production import never_crashes
 
@@ -17,6 +18,13 @@ STILL_STAGED: Final = define(
     verdict="dirty",
 )
 LEFT: Final = define("change-left", "{what}", "Run “pveha heal”", verdict="dirty")
+KEPT_AWAY: Final = define(
+    "node-unproven",
+    "{subject} isn't proven after its update, so production stays on the other nodes",
+    "Repair it and run “pveha update --continue”, or trust it without a proof: “pveha heal --release”",
+    "unknown",
+    verdict="not proven",
+)
 
 
 def findings(facts: Facts) -> list[Finding]:
@@ -25,6 +33,8 @@ def findings(facts: Facts) -> list[Finding]:
         return [STILL_STAGED()]
     if not facts.changes or facts.last is None:
         return []
+    if node := awaited_node(facts.changes):
+        return [KEPT_AWAY(node)]
     try:
         end = datetime.fromisoformat(facts.last.utc).timestamp()
     except (ValueError, OverflowError):

@@ -12,20 +12,20 @@ from pytest_pveha.planning.answer import PreflightAnswer, answer_to
 from pytest_pveha.terms.pasting import shell_word
 
 
-def ask_others(inventory: InventoryFile, site: Site) -> PreflightAnswer:
+def ask_others(inventory: InventoryFile, site: Site, continued: str | None = None) -> PreflightAnswer:
     """Return one answer. With any answer but yes, a run would end before its first destructive test."""
     heal = f"type: pveha heal --inventory {shell_word(inventory.path)}"
 
     def ask() -> Answer:
         holder = lease_holder(site.lease_on, site.clock, site.lease_folder)
-        if holder is not None:
+        if holder is not None and holder.run != continued:
             if not may_live(site, holder):
                 return no(f"{holder} has ended but still holds it, so no other run can begin; {heal}")
             return no(
                 f"{holder} holds it, so no other run can begin; wait until that run has ended, or, if its machine is "
                 f"dead, type: pveha lease {shell_word(inventory.path)} --break"
             )
-        if left := sorted(remembered(site)):
+        if left := sorted(run for run in remembered(site) if run != continued):
             return no(f"its nodes remember run {', '.join(left)}, which left a fault unhealed; {heal}")
         return yes("no run holds it, and no run left anything on its nodes")
 

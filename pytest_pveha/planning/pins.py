@@ -51,7 +51,9 @@ def with_test_guests(inventory: InventoryFile, only: str | None = None) -> tuple
     tiers = inventory.model.objectives.model_dump()["tiers"]
     with visited(inventory) as site:
         nodes = [name for name in inventory.model.nodes if grants(inventory, target=name)]
-        targets = lay_out(site, [only] if only and only in inventory.model.nodes else nodes)
+        targets = lay_out(
+            site, [only] if only and only in inventory.model.nodes else nodes, updating=inventory.updating
+        )
         allowed = [name for name in inventory.model.nodes if name not in inventory.never_touch]
         guests = with_writer_elsewhere(site, targets, allowed)
 

@@ -569,7 +569,7 @@ class Preview:
                 notices = [*self._jobs(observer), *(changed_by_a_boot(site) if _may_boot(tests) else ())]
                 notices += armed_watchdogs(site, scene, own)
                 notices += unseen(observer, asked.staging.emptied)
-                answers = [ask_others(inventory, site), *ask_rights(inventory, observer)]
+                answers = [ask_others(inventory, site, asked.staging.continued_run), *ask_rights(inventory, observer)]
                 troubles = [answer for answer in answers if answer.verdict in ("no", "cant_tell")]
                 scene, gate = with_failovers(scene, Gate.of(blocking_checks(observer), inventory), inventory, observer)
                 troubles += [answer for answer in ask_configuration(inventory, observer) if answer.rejects]

@@ -60,11 +60,12 @@ class _Disk(NamedTuple):
     """A VM's bus, SCSI controller and cache mode."""
 
 
-def lay_out(site: Site, nodes: Iterable[str]) -> tuple[OwnGuest, ...]:
+def lay_out(site: Site, nodes: Iterable[str], *, updating: bool = False) -> tuple[OwnGuest, ...]:
     """Return one guest on each of these nodes for each kind of storage that HA guests can use there.
 
     Local ZFS counts if the inventory has the block ``replication``. A node without such a storage gets none.
-    In a half upgraded cluster, each guest is kept to the nodes from which it can migrate home.
+    In a half upgraded cluster, each guest is kept to the nodes from which it can migrate home. That isn't needed
+    while ``updating``, because an update tests a node only when it has the newest version.
 
     Raises:
         PreflightRefused: they can't be created, or the site doesn't say.
@@ -74,16 +75,18 @@ def lay_out(site: Site, nodes: Iterable[str]) -> tuple[OwnGuest, ...]:
     homes = site.nodes.named(nodes).names
     try:
         with one_pass(site.clock):
-            return _lay_out(site, site.test_guests, homes) if homes else ()
+            return _lay_out(site, site.test_guests, homes, updating=updating) if homes else ()
     except SiteError as error:
         raise refusal(SITE_UNREADABLE, f"we can't tell where test guests fit, so none is created: {error}") from error
 
 
-def _lay_out(site: Site, block: OwnGuests, homes: Sequence[str]) -> tuple[OwnGuest, ...]:
+def _lay_out(site: Site, block: OwnGuests, homes: Sequence[str], *, updating: bool) -> tuple[OwnGuest, ...]:
     template = read_template(site, block.template, addressed=bool(block.addresses)) if block.template else None
     states = storage_states(site)
     versions, disks = site.versions(), _disks(site)
     peers = {home: {node: states[node] for node in states if not one_way(versions, home, node)} for home in homes}
+    if updating:
+        peers = dict.fromkeys(homes, {**states})
     if template:  # its clones migrate from its node
         peers = {home: {} if one_way(versions, template.node, home) else peers[home] for home in homes}
     usable = {home: _usable(site, peers[home], template) for home in homes}

@@ -6,7 +6,7 @@ import contextlib
 import hashlib
 import json
 import os
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
@@ -77,6 +77,21 @@ def open_changes(lines: Iterable[Line]) -> list[ChangeLine]:
     last = {change.change: change for _, change in of_kind(lines, ChangeLine)}
     ended = (ChangeLine.UNDONE, ChangeLine.THEIRS, ChangeLine.ACCEPTED)
     return sorted((one for one in last.values() if one.state not in ended), key=lambda one: one.down_since is None)
+
+
+def awaited_node(changes: Sequence[ChangeLine]) -> str:
+    """Return the unproven node if these open changes only keep running guests away from it; otherwise empty."""
+    nodes = set()
+    for change in changes:
+        params = change.params or {}
+        if change.type == "Moved":
+            nodes.add(str(params.get("home")))
+        elif change.type == "Unproven" or params.get("protects"):
+            nodes.add(str(params.get("node")))
+        else:
+            return ""
+    is_unproven = any(change.type == "Unproven" for change in changes)
+    return nodes.pop() if is_unproven and len(nodes) == 1 else ""
 
 
 def _planned(plan: FaultPlan, test: str | None) -> OpenFault:

@@ -10,8 +10,9 @@ from collections.abc import Callable
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import PvehaError, SiteBusy, SiteDirty, SiteError
 from pytest_pveha.faults.safety.dead_man import remembered
-from pytest_pveha.handles.cluster_lease import RUNS_FOR, ClusterLease
+from pytest_pveha.handles.cluster_lease import RUNS_FOR, ClusterLease, break_lease, lease_holder
 from pytest_pveha.handles.site import Site
+from pytest_pveha.healing.heal_all import may_live
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.run import run_list
 from pytest_pveha.terms.pasting import shell_word
@@ -42,8 +43,11 @@ class ClusterHold:
         self._written = self._asked = 0
         """When the lease was last written, and when a node was last asked about it (mono ns)."""
 
-    def take(self) -> None:
+    def take(self, continued: str | None = None) -> None:
         """Take the lease, and make sure that no earlier run has left anything on the nodes. Idempotent.
+
+        Args:
+            continued: the stopped update that this run takes over. If it was killed, it still has the lease.
 
         Raises:
             SiteBusy: another controller has the lease.
@@ -54,12 +58,14 @@ class ClusterHold:
             lease = ClusterLease(
                 site.lease_on, site.clock, self._run, socket.gethostname(), os.getpid(), site.lease_folder
             )
+            if continued:
+                self._break_lease_of(continued)
             lease.take()
             self._lease = lease
             self._written = self._asked = site.clock.now().mono
         if self._clear:
             return
-        left = sorted(set(remembered(site)) - {self._run})
+        left = sorted(set(remembered(site)) - {self._run, continued})
         self._clear = not left
         if left:
             raise SiteDirty(
@@ -67,6 +73,12 @@ class ClusterHold:
                 f"unhealed, so nothing new may be broken. Type: "
                 f"pveha heal --inventory {shell_word(self._inventory.path)}"
             )
+
+    def _break_lease_of(self, run: str) -> None:
+        site = self._site
+        holder = lease_holder(site.lease_on, site.clock, site.lease_folder)
+        if holder is not None and holder.run == run and not may_live(site, holder):
+            break_lease(site.lease_on, site.clock, site.lease_folder)
 
     def lost(self) -> str | None:
         """Renew the lease when it is time to. Return why the cluster is no longer ours; None while it is.

@@ -83,7 +83,7 @@ from pytest_pveha.record.kinds import (
     UpdatedSoftware,
 )
 from pytest_pveha.record.lease import Lease
-from pytest_pveha.record.open_runs import OpenRuns, open_runs
+from pytest_pveha.record.open_runs import OpenRuns, awaited_node, open_runs
 from pytest_pveha.record.operator_questions import Desk
 from pytest_pveha.run.backup_jobs import wait_for_backups
 from pytest_pveha.run.cluster_hold import ClusterHold
@@ -201,6 +201,8 @@ class Run:
 
     def _refuse_dirty(self) -> None:
         left = self._runs.list()
+        if (continued := self.asked.staging.taken_over) is not None:
+            left = [folder for folder in left if folder != continued.folder]
         if left:
             raise SiteDirty(
                 f"site {self.declared.name}: the run {left[0]} left something that is not healed, so nothing new may "
@@ -399,7 +401,7 @@ class Run:
     def _refuse_now(self, takes: float) -> None:
         """Check what doesn't depend on the test's faults: the state of the run and of the site, and the time."""
         assert self._hold is not None
-        self._hold.take()
+        self._hold.take(self.asked.staging.continued_run)
         if not self._listed:  # at once, so that a killed run is known too
             self._list()
         if self._over:
@@ -437,9 +439,11 @@ class Run:
     def _take_over(self) -> None:
         """Make it this run's job to undo what a stopped update has left."""
         if (left := self.asked.staging.taken_over) is not None:
-            self._open_changes.open(*left.changes)
             self._see(left.found)
             SnapshotLine("found", self.found.to_json()).write_to(self.journal.write)
+            self._open_changes.open(*left.changes)
+            DeadMen(self.site, left.run).clear()
+            self._runs.remove(left.folder)
 
     def stop(self, why: str) -> None:
         """End the run between two tests. It then isn't accepted."""
@@ -466,8 +470,9 @@ class Run:
         with self.observer.undeterred():
             remains = self.stage.clear(dirty=self.dirty)
             try:
-                require_undone(self._open_changes)
-                if not self.dirty:
+                if not awaited_node(self._open_changes.lines):
+                    require_undone(self._open_changes)
+                if not self.dirty and not self._open_changes:
                     heal_site(self.observer, self.found, self.declared.model.objectives.settle)
                     self.register.closed()
             except HealFailed as error:

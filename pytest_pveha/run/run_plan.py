@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any
 
 from pytest_pveha.failover.evacuation import Evacuation
@@ -22,6 +23,9 @@ class TakenOver:
     changes: tuple[Change, ...]
     found: Snapshot
     """The site before that update."""
+    run: str
+    folder: Path
+    """That update's id and folder. It stays on the register until the gate lets this run begin."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +49,10 @@ class Staging:
     """How later runs will empty the other nodes, if a consent is being asked for."""
     without_turn: tuple[Finding, ...] = ()
     """Why other nodes can't be emptied."""
+
+    @property
+    def continued_run(self) -> str | None:
+        return self.taken_over.run if self.taken_over else None
 
     @property
     def trial_seconds(self) -> float:

@@ -281,6 +281,8 @@ class Stage:
         if open_faults(self._journal.lines):
             return "a fault isn't healed"
         if Unproven(emptied.node) in self._changes:
+            with self._changes.undoing(), suppress(PvehaError):
+                self._start_before_trials(emptied)
             return str(Unproven(emptied.node))
         danger = ""
         if self._changes.of(Moved) and not self._failed_trials and (due := self._trials_due()):
@@ -368,7 +370,7 @@ class Stage:
 
     def _give_up(self, node: str, why: PreflightRefused) -> None:
         self._refused[node] = why
-        if self._emptied is not None:
+        if self._emptied is not None and not self._changes.of(Unproven):  # an update decides that itself
             self._return_between_tests()
 
     def _return_between_tests(self) -> None:
@@ -388,7 +390,7 @@ class Stage:
         title, tried = f"The production guests return to {emptied.node}, and work there.", False
         with self._changes.undoing():
             try:
-                if touched:
+                if touched and not self._changes.of(Unproven):
                     with suppress(PvehaError, AssertionError), self._measured("return", title, emptied):
                         tried = True
                         restore_production(self._convoy, within, barred=barred)

@@ -38,11 +38,12 @@ class Rollout:
 
     def command_begins(self, node: str) -> None:
         """Keep production off the node from now on, whatever becomes of this process. Raises SiteError."""
-        installed = {**software.every_version(self.run.site.nodes[node]), **(self._rows[node].before or {})}
+        original = self._rows[node].before or {}
+        installed = {**software.every_version(self.run.site.nodes[node]), **original}
         self._installed[node] = installed
         self.run.stage.distrust(node)
         main = {part: installed.get(part, "") for part in MAIN_PARTS}
-        self._rows[node] = NodeUpdate(node, UNPROVEN, main)
+        self._rows[node] = NodeUpdate(node, UNPROVEN, {**main, **original})
         self._record(node)
 
     def command_never_began(self, node: str) -> None:

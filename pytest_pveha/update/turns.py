@@ -65,7 +65,7 @@ def nodes_in_turn(known: Knowledge, versions: Mapping[str, str], earlier: Earlie
 
 
 def with_nodes(
-    tests: Sequence[SuiteTest], nodes: Sequence[str], known: Knowledge, *, new_consent: bool
+    tests: Sequence[SuiteTest], nodes: Sequence[str], known: Knowledge, earlier: Earlier, *, new_consent: bool
 ) -> dict[SuiteTest, str]:
     """Return the tests in their order, each with its node: its update, and its power loss if that is granted."""
 
@@ -76,6 +76,7 @@ def with_nodes(
     updates = {test.params["node"]: test for test in tests if is_update(test)}
     losses = [test for test in tests if not is_update(test) and is_granted(test)]
     losses.sort(key=lambda test: test.role == "crm-master")
+    del losses[: len(earlier.done)]  # the acceptance record keeps one result for each role
     given: dict[SuiteTest, str] = {}
     for node in (node for node in nodes if node in updates):
         given[updates[node]] = node
@@ -91,9 +92,11 @@ def refuse_together(tests: Sequence[SuiteTest]) -> None:
         test.pin = replace(test.pin, refused=reasons or test.pin.refused)
 
 
-def announcement(nodes: Sequence[str], versions: Mapping[str, str]) -> Iterator[str]:
+def announcement(nodes: Sequence[str], versions: Mapping[str, str], earlier: Earlier) -> Iterator[str]:
     """Yield what the plan says about the update as a whole."""
     yield f"The update takes {', then '.join(nodes)}, and stops at the first node that fails."
+    if left_out := sorted(versions.keys() - {*nodes} - earlier.done):
+        yield f"It leaves out {', '.join(left_out)}, where the inventory or its consent allows no change."
     yield "Guests only migrate to a node with the same or a newer version."
     if not all(map(keeps_identity, versions.values())):
         yield f"If the update brings pve-manager {SINCE} or newer, Proxmox allows guests no way back to an older node."

@@ -2,7 +2,7 @@
 
     STRIKE="after fault.inject" STRIKE_BY=kill pytest -p striking …
 
-With STRIKE_FAULT=power-cut-2 it is that fault's line, else the first fault's.
+With STRIKE_FAULT=power-cut-2 it is that fault's line, else the first fault's. With STRIKE_TEXT it must contain that.
 A line that asks a person is told apart by the last word of its step: ``ask/pull``.
 
 What it does then: ``kill`` (SIGKILL), ``kill-both`` and ``abandoned`` (its supervisor never was, either), ``sigterm``,
@@ -13,6 +13,7 @@ With STRIKE_SPOILS=FILE somebody has just broken off editing that file.
 
 from __future__ import annotations
 
+import json
 import os
 import signal
 from collections.abc import Mapping
@@ -27,6 +28,7 @@ from pytest_pveha.sim_client.clock import unplug_controller
 WHEN, KIND = os.environ["STRIKE"].split()
 BY = os.environ["STRIKE_BY"]
 FAULT = os.environ.get("STRIKE_FAULT", "")
+TEXT = os.environ.get("STRIKE_TEXT", "")
 SPOILS = os.environ.get("STRIKE_SPOILS", "")
 STRUCK = Path(os.environ["STRUCK"])
 """Is there once it has struck, and says at which moment of the site's time."""
@@ -75,6 +77,7 @@ _write = Journal.write
 def _striking(self: Journal, kind: str, data: Mapping[str, Any], test: str | None = None) -> Line:
     told = f"{kind}/{str(data['step']).rpartition('-')[2]}" if kind == "ask" else kind
     here = told == KIND and FAULT in ("", data.get("fault"))
+    here = here and TEXT in json.dumps([test, data], default=str)
     if (here and WHEN == "before") or (BY == "disk-full" and STRUCK.exists()):
         strike(self)
     line = _write(self, kind, data, test)

@@ -6,7 +6,7 @@ import pytest
 from healthy_site import draw
 
 from tests import whole_run
-from tests.proof import share
+from tests.proof import keep, share
 from tests.spared_site import SPARE, crashes
 from tests.update.update_kit import TOUCH, Shop
 
@@ -29,3 +29,6 @@ def test_a_healthy_site_is_updated_without_a_crash(number):
         assert shop.type("update", "--", *TOUCH) == 0, f"{site}\n{shop.output}"
         assert set(shop.states) == {"done"}
         assert not crashes(here.truth)
+        seconds = max(map(shop.proof_seconds, shop.rows))
+        keep("updates", [{"site": str(site), "proof_seconds": seconds}], of=10)
+        assert 0 < seconds <= 300

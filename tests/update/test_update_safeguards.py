@@ -12,11 +12,16 @@ from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.faults.update import NodeUpdated
 from pytest_pveha.faults.update_command import UpdateCommand, filled
 from pytest_pveha.hooks.update import UpdateSession
+from pytest_pveha.moves.changes import Moved, Stopped, line_of
+from pytest_pveha.provision.layout import lay_out
 from pytest_pveha.record.kinds import Trial
+from pytest_pveha.record.open_runs import awaited_node
 from pytest_pveha.run.evacuations import Evacuations
+from pytest_pveha.sim.defects.site import Site
 from pytest_pveha.update.earlier import Earlier
 from pytest_pveha.update.rollout import unshown
-from tests.moves.night_kit import HOME, Night, guest
+from tests.moves.night_kit import HOME, Night, guest, local
+from tests.sim.provision_kit import Played
 from tests.whole_run import ROOT
 
 
@@ -94,6 +99,28 @@ def test_neither_the_end_nor_healing_nor_a_timer_returns_guests_to_an_unproven_n
     assert {unproven.where(201), unproven.where(202)} <= {"pve1", "pve3"}
 
 
+def test_a_site_that_only_waits_for_a_proof_isnt_dirty(unproven):
+    assert not awaited_node(unproven.changes.lines)  # the test guest is still there
+    unproven.end()
+    left = unproven.changes.lines
+    assert awaited_node(left) == HOME
+    for more in (Stopped("vm:202", HOME, 1.0), Moved("vm:101", "pve1", "pve3", 1.0)):
+        assert not awaited_node([*left, line_of(more)])
+    assert not awaited_node([line for line in left if line.type != "Unproven"])
+
+
+def test_a_fence_that_would_take_too_long_leaves_the_return_to_the_update():
+    night = Night(guest(201), local(202))
+    night.empty()
+    night.stage.distrust(HOME)
+    night.stage.keep_downtime(7200)
+    with pytest.raises(PreflightRefused):
+        night.empty()
+    night.stage.trust(HOME)
+    night.stage.empty(None)
+    assert (night.where(201), night.where(202)) == (HOME, HOME)
+
+
 def test_guests_return_to_a_proven_node_and_nothing_leaves_it_for_an_older_one(unproven):
     before = len(unproven.truth)
     unproven.stage.trust(HOME)
@@ -107,6 +134,12 @@ def test_an_update_moves_guests_to_newer_nodes_but_not_to_older_ones(newer, targ
     night.sim.replace("node_version", lambda old, node: "9.3.1" if node.name in newer else old)
     inventory = replace(night.inventory, updating=True)
     assert set(Evacuations(inventory, night.site, (), at_once=True).of(HOME).moves.values()) == targets
+
+
+def test_the_only_updated_node_gets_a_test_guest_when_an_update_continues():
+    played = Played()
+    Site(played.world).replace("node_version", lambda old, node: "9.3.1" if node.name == HOME else old)
+    assert [one.node for one in lay_out(played.site, [HOME], updating=True)] == [HOME]
 
 
 def test_a_node_is_unproven_if_a_trial_no_longer_tells():

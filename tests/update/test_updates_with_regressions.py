@@ -25,10 +25,11 @@ PLANTING = """\
 def test_no_production_guest_meets_the_regression(name):
     with whole_run.place() as here:
         shop = Shop(here, inventory(REGRESSIONS[name]), PLANTING.format(name))
-        assert shop.type("update", "--", *TOUCH) == 7, shop.output
+        assert shop.type("update", "--", *TOUCH) == 1, shop.output
         assert sorted(shop.states) == ["unproven", "waiting", "waiting"], shop.output
         cause = NAMED_BY_A_CHECK.get(name, REGRESSIONS[name].finds)
         assert cause in (here.latest / "verdict.json").read_text(), shop.output
         (failed,) = (node for node, row in shop.rows.items() if row["state"] == "unproven")
+        assert f"update[{failed}]" in shop.failures
         assert failed not in {event["node"] for event in shop.of_production("guest_migrated")}
         assert not crashes(here.truth)

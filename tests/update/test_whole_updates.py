@@ -8,7 +8,7 @@ import time
 import pytest
 
 from tests import whole_run
-from tests.update.update_kit import HOMES, TOUCH, Shop
+from tests.update.update_kit import HOMES, TOUCH, Shop, until
 
 pytestmark = pytest.mark.slow
 
@@ -27,12 +27,6 @@ def shop():
         assert not shop.of_production("guest_process_stop")
 
 
-def until(condition, process=None):
-    while not condition():
-        assert process is None or process.poll() is None
-        time.sleep(0.05)
-
-
 def test_a_healthy_site_is_updated_and_the_record_has_the_new_versions(shop):
     assert shop.type("update", "--", *TOUCH, "s3cret-word") == 0, shop.output
     assert shop.states == ["done"] * 3
@@ -41,16 +35,15 @@ def test_a_healthy_site_is_updated_and_the_record_has_the_new_versions(shop):
     assert "pve-manager 9.1.9 → 9.3.1" in (shop.here.latest / "report.html").read_text()
     assert not any(b"s3cret-word" in file.read_bytes() for file in shop.here.latest.rglob("*") if file.is_file())
     assert shop.type("update", "--continue", "--", *TOUCH) == 4
-    shop.type("acceptance")
-    (record,) = shop.here.reports.glob("shop/acceptance/2*/acceptance.json")
-    assert json.loads(record.read_text())["software"]["Proxmox VE"] == "9.3.1"
-    assert "Updated since" not in record.read_text()
+    record = shop.record()
+    assert record["software"]["Proxmox VE"] == "9.3.1"
+    assert "Updated since" not in json.dumps(record)
 
 
 def test_a_bad_update_stops_at_its_first_node_and_continues_after_the_repair(shop):
-    assert shop.type("update", "--", *BREAKS) == 7, shop.output
+    assert shop.type("update", "--", *BREAKS) == 1, shop.output
     assert shop.states == ["unproven", "waiting", "waiting"]
-    assert 'name="network_trial[pve1]"' in (shop.here.latest / "junit.xml").read_text()
+    assert shop.failures == {"network_trial[pve1]", "update[pve1]"}
     assert shop.type("heal") == 7, shop.output
     assert "pve1" not in shop.places.values()
 
@@ -59,20 +52,35 @@ def test_a_bad_update_stops_at_its_first_node_and_continues_after_the_repair(sho
     assert shop.states == ["done"] * 3
     assert shop.places == HOMES
     assert shop.rows["pve1"]["before"]["pve-manager"] == "9.1.9"
+    assert not shop.here.open_runs()
+    record = shop.record()
+    assert not record["unusable"]
+    assert {row["verdict"] for row in record["results"]} == {"accepted"}
+
+
+def test_the_node_can_still_be_released_if_the_continuation_never_began(shop):
+    assert shop.type("update", "--", "false", "{node}") == 1, shop.output
+    assert shop.type("update", "--continue", "--plan") == 0, shop.output
+    assert shop.type("update", "--continue", "--signing-key=missing", "--", *TOUCH) == 4, shop.output
+    assert shop.type("heal", "--release") == 0, shop.output
+    assert shop.places == HOMES
 
 
 def test_after_a_failed_command_nothing_reboots_and_continue_skips_what_is_done(shop):
-    fails_second = ("sh", "-c", "echo {node} >> calls; test $(wc -l < calls) != 2")
-    assert shop.type("update", "--", *fails_second) == 7, shop.output
+    fails_second = ("sh", "-c", "touch updated-{node}; echo {node} >> calls; test $(wc -l < calls) != 2")
+    assert shop.type("update", "--", *fails_second) == 1, shop.output
     assert sorted(shop.states) == ["done", "unproven", "waiting"]
     assert (shop.here.latest / "journal.jsonl").read_text().count('"CleanReboot"') == 1
     assert shop.type("update", "--continue", "--", *fails_second) == 0, shop.output
     first, second, again, third = (shop.here.folder / "calls").read_text().split()
     assert (first, again, {second, third}) == ("pve1", second, {"pve2", "pve3"})
+    stale = {row["id"]: row["stale"] for row in shop.record()["results"]}
+    assert "network_trial[pve1]" in stale
+    assert not any(stale.values())
     assert shop.places == HOMES
 
 
-@pytest.mark.parametrize("blow", [signal.SIGINT, signal.SIGKILL])
+@pytest.mark.parametrize("blow", [signal.SIGINT, signal.SIGHUP, signal.SIGKILL])
 def test_the_command_outlives_a_signal_and_only_a_release_brings_production_back(shop, blow):
     folder, update = shop.here.folder, shop.start("update", "--", *WAITS)
     until((folder / "began").exists, update)

@@ -1,9 +1,14 @@
 """``pveha update`` on a simulated site. Its command touches a file, and the site takes that for new packages."""
 
 import json
+import re
 import subprocess
 import sys
+import time
+from xml.etree import ElementTree
 
+from pytest_pveha.clock import SECOND
+from pytest_pveha.record.journal import read
 from tests.whole_run import Place
 
 NODES = ("pve1", "pve2", "pve3")
@@ -53,6 +58,12 @@ def small_site():
     }
 
 
+def until(condition, process=None):
+    while not condition():
+        assert process is None or process.poll() is None
+        time.sleep(0.05)
+
+
 class Shop:
     def __init__(self, here: Place, inventory=None, more=""):
         self.here, inventory = here, inventory or small_site()
@@ -60,12 +71,12 @@ class Shop:
         (here.folder / "update.py").write_text(DEFECT + more)
         (here.folder / "site.yml").write_text(json.dumps(inventory))
 
-    def start(self, command, *words):
+    def start(self, command, *words, **variables):
         typed = [sys.executable, "-m", "pytest_pveha", command, "site.yml", *words]
         with (self.here.folder / "out.txt").open("w") as out:
             streams = {"stdin": subprocess.DEVNULL, "stdout": out, "stderr": out}
             return subprocess.Popen(
-                typed, cwd=self.here.folder, env=self.here.environment, start_new_session=True, **streams
+                typed, cwd=self.here.folder, env=self.here.environment | variables, start_new_session=True, **streams
             )
 
     def type(self, *words):
@@ -84,6 +95,23 @@ class Shop:
     @property
     def states(self):
         return [row["state"] for _, row in sorted(self.rows.items())]
+
+    @property
+    def failures(self):
+        cases = ElementTree.parse(self.here.latest / "junit.xml").iter("testcase")
+        return {case.get("name") for case in cases if case.find("failure") is not None}
+
+    def proof_seconds(self, node):
+        """Return how long that node's trials took together."""
+        lines = read(self.here.latest / "journal.jsonl")
+        trials = [line for line in lines if re.search(rf"_trial\[{node}(-\d+)?\]", line.test or "")]
+        begins = {line.test: line.mono for line in trials if line.kind == "test.open"}
+        return sum(line.mono - begins[line.test] for line in trials if line.kind == "test.close") / SECOND
+
+    def record(self):
+        self.type("acceptance")
+        (record,) = self.here.reports.glob("shop/acceptance/2*/acceptance.json")
+        return json.loads(record.read_text())
 
     def of_production(self, *kinds):
         return [event for event in self.here.truth if event["kind"] in kinds and event["vmid"] < 9000]

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from journal_builder import Entry
 
 from pytest_pveha.acceptance.document import TEST_GUESTS, document
 from pytest_pveha.acceptance.results import Result
@@ -64,6 +65,19 @@ def test_what_a_later_run_changes(lab: Lab, first: str, second: dict[str, Any], 
     """Only a clear result on the same node ends a rejection. An update ends an acceptance."""
     lab.run(first)
     lab.run(**second)
+    assert lab.record()["verdict"] == verdict
+
+
+@pytest.mark.parametrize(
+    ("state", "first_node", "verdict"),
+    [("done", "9.2.1", ACCEPTED), ("unproven", "9.2.1", "not proven"), ("done", "9.2.2", "not proven")],
+)
+def test_a_stopped_update_counts_when_the_rest_is_proven(lab: Lab, state: str, first_node: str, verdict: str) -> None:
+    def rows(**states: str) -> tuple[Entry, ...]:
+        return tuple(Entry("update.node", {"node": node, "state": one}) for node, one in states.items())
+
+    lab.run(pve={"pve1": "9.2.1", "pve2": "9.1.9"}, more=rows(pve1="done", pve2="waiting"))
+    lab.run(test=None, pve={"pve1": first_node, "pve2": "9.2.1"}, more=rows(pve1="done", pve2=state))
     assert lab.record()["verdict"] == verdict
 
 
