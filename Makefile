@@ -60,7 +60,6 @@ demo-night: demo-programs $(VENV)/run.stamp
 
 demo: demo-programs $(VENV)/run.stamp
 	$(BIN)/pveha demo
-	@echo "report: file://$(CURDIR)/reports/latest/report.html"
 
 # A test that needs any other program is skipped without it, and the summary says what to install.
 # mypy uses one CPU for a minute, so it runs beside the tests. What it says comes after them.

@@ -258,7 +258,7 @@ organisation:
 consent:
   destructive: true
   cluster: prod1              # the very cluster: must be cluster.name again
-  # of the nodes' names, as `pveha check` prints it: a consent given for three nodes is none for four
+  # of the nodes' names, as `pveha check -v FILE` prints it: a consent given for three nodes is none for four
   node_digest: sha256:9e0ff8973b9ffcb27710733cb2fba78fe6679b65e61e380704a7294eef2ed3b6
   granted_by: Head of Operations
   ticket: CHG-2026-0117

@@ -66,7 +66,10 @@ _GROUPS = {
     "many sites": (status, due, readiness, metrics),
     "rehearse and extend": (simulate, sim, soak, schema),
 }
-"""The commands by task, in the order of ``pveha --help``."""
+"""The commands by task, in the order of ``pveha --help-all``."""
+_FIRST = ("demo", "assess", "init", "check", "plan", "run", "acceptance", "update", "explain", "heal")
+"""The commands of ``pveha --help``, in the order in which a newcomer needs them."""
+_HELP_ALL = "--help-all"
 
 EXITS = """\
 exit codes:
@@ -74,34 +77,43 @@ exit codes:
   1    no: not ready, different, worse, not intact
   2    the command line is wrong
   4    the inventory or a file named on the command line cannot be used
-  6    can't tell: the site doesn't respond or is in use, or the record can't be read
+  6    can't tell: the site is unreachable or in use, or a record is unreadable
   7    a fault is left unhealed
   130  interrupted (143: by SIGTERM, 129: by SIGHUP)
 """
 
 
-def parser() -> argparse.ArgumentParser:
+def parser(*, lists_all: bool = False) -> argparse.ArgumentParser:
     root = argparse.ArgumentParser(
         prog="pveha",
         usage="pveha [-h] [--version] COMMAND ...",
         epilog=EXITS,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
+    root.add_argument(_HELP_ALL, action="help", help="show all commands")
     root.add_argument("--version", action="version", version=f"pveha {__version__}", help="print the version and end")
     commands = root.add_subparsers(prog="pveha", metavar="COMMAND", required=True, help=argparse.SUPPRESS)
-    lines = ["Proves that a Proxmox VE cluster's high availability works. `pveha COMMAND --help` says more."]
+    rows, by_task = dict[str, str](), list[str]()
     for task, modules in _GROUPS.items():
+        by_task += ["", f"{task}:"]
         for module in modules:
             module.add(commands)
-        added = commands._choices_actions[-len(modules) :]
-        lines += ["", f"{task}:", *(f"  {command.dest:<11}{command.help}" for command in added)]
+            command = commands._choices_actions[-1]
+            rows[command.dest] = f"  {command.dest:<12}{command.help}"
+            by_task.append(rows[command.dest])
+    lines = ["Proves that a Proxmox VE cluster's high availability works."]
+    if lists_all:
+        lines += by_task
+    else:
+        lines += ["", "main commands (`pveha COMMAND --help` says more):", *(rows[name] for name in _FIRST)]
     root.description = "\n".join(lines)
     return root
 
 
 def parsed(argv: Sequence[str] | None) -> argparse.Namespace:
     """Parse the command line. Tests may also follow options, where argparse doesn't expect them."""
-    root, words = parser(), list(sys.argv[1:] if argv is None else argv)
+    words = list(sys.argv[1:] if argv is None else argv)
+    root = parser(lists_all=_HELP_ALL in words)
     takes_command = words[:1] in (["watch"], ["update"])
     if takes_command and "--" in words:  # argparse would take a later `--` out of the user's command
         options = root.parse_args(words[: words.index("--")])

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pytest_pveha.cli.output import complain, reading, say
+from pytest_pveha.cli.output import complain, prose, reading, say
 from pytest_pveha.errors import EvidenceError, UsageError
 
 if TYPE_CHECKING:
@@ -34,8 +34,8 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser.set_defaults(run=run)
 
 
-def run(options: argparse.Namespace) -> int:
-    """Write, seal and print the record; return the exit code of its verdict."""
+def run(options: argparse.Namespace, *, brief: bool = False) -> int:
+    """Write, seal and print the record, or with ``brief`` only its verdict. Return the verdict's exit code."""
     from pytest_pveha.acceptance.document import document
     from pytest_pveha.acceptance.folder import PAGE, PDF, written
     from pytest_pveha.acceptance.record import combine
@@ -68,13 +68,14 @@ def run(options: argparse.Namespace) -> int:
                 raise UsageError(f"no record was written. {sealed[0]}")
     except OSError as error:
         raise UsageError(f"no record was written: {error.filename or site}: {error.strerror}") from None
-    for line in (
-        *lines(document(record, grouped=True)),
-        *sealed,
-        f"read:   {folder / PAGE}",
-        f"print:  {folder / PDF}",
-    ):
-        say(line)
+    page = document(record, grouped=True)
+    if brief:
+        prose(f"acceptance record: {page.verdict.upper()}")
+    else:
+        for line in (*lines(page), *sealed):
+            prose(line)
+        say(f"read:   {folder / PAGE}")
+    say(f"print:  {folder / PDF}")
     return exit_code(record["verdict"])
 
 

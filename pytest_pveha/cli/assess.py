@@ -45,7 +45,7 @@ _PATIENCE = 10.0
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = commands.add_parser(
         "assess",
-        help="read a cluster, and say what is wrong and what happens if a part fails",
+        help="read a cluster, and say what is wrong and what a failure would do",
         description=(
             "Runs the readiness checks and forecasts each single failure. It needs no inventory, writes nothing on the "
             "cluster, takes no lease and logs in to no BMC. Exit code 0: no failure; 1: a failure; 4: the target or a "

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import argparse
+import re
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pytest_pveha.cli.output import row, say
+from pytest_pveha.cli.output import COLUMN, prose, say
+from pytest_pveha.report.wrapping import wrapped
 from pytest_pveha.terms.pasting import shell_word
 
 if TYPE_CHECKING:
@@ -17,6 +19,13 @@ if TYPE_CHECKING:
     from pytest_pveha.planning.answer import PreflightAnswer
 
 READY, NOT_READY, CANT_TELL = 0, 1, 6
+
+_WIDTH, _HEIGHT = 80, 25
+"""The screen on which the result for a healthy site fits."""
+_LAST_ROWS = 5
+"""The rows that warnings leave free: for the number of further ones, the hint and the result."""
+_ADVICE_TO_CHECK = re.compile(r"[.;] (Run “pveha check”|`pveha check` lists).*")
+"""Remedies are written for runs and sealed in their verdicts. Some send the reader to this very command."""
 
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -36,49 +45,94 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         action="store_true",
         help="check only the inventory: no other file is opened, no secret is resolved, no host is contacted",
     )
+    parser.add_argument("-v", "--verbose", action="store_true", help="print every answer, and warnings with remedies")
     parser.set_defaults(run=run)
 
 
 def run(options: argparse.Namespace) -> int:
-    """Print the findings line by line."""
-    from pytest_pveha.inventory import load, node_digest
+    """Print what needs attention, and count the rest."""
+    from pytest_pveha.inventory import load
 
     site = load(options.inventory)
-    model = site.model
-    if model.alerts is not None:
+    if site.model.alerts is not None:
         from pytest_pveha.planning.alerts import check_expected
 
         check_expected(site)
-    row("inventory", f"{options.inventory}: valid, sha256 {site.sha256}")
-    kind = "SIMULATED: no real system is touched" if site.simulated else "real"
-    row("site", f"{site.name} ({kind}), cluster {model.cluster.name}")
-    row("nodes", ", ".join(model.nodes))
-    row("node_digest", node_digest(list(model.nodes)))
-    guests = [guest.id for guest in model.guests]
-    if model.find_guests is not None:
-        guests.append("the HA guests that each run finds")
-    row("guests", ", ".join(guests) or "none")
-    if model.services:
-        row("services", ", ".join(model.services))
-    row("consent", consent(site))
-    for warning in warnings(site):
-        row("warning", warning)
+    screen = Screen(verbose=options.verbose or options.no_connect)
+    _describe(screen, site, options.inventory)
     if options.no_connect:
         return READY
     from pytest_pveha import extensions
     from pytest_pveha.cli.asking import ask_site
 
     extensions.load()
-    say()
-    answers: list[PreflightAnswer] = []
     with closing(ask_site(site)) as asking:  # closes a site that was started for the check, whatever ends us
-        for asked in asking:
-            answers.append(asked)
-            row(_word(asked), str(asked))
+        answers = screen.show(asking)
     say()
-    command = f"pveha run {shell_word(options.inventory)} -m readiness"
-    say(f"A destructive run asks these checks. For a report of all: {command}")
+    if options.verbose:
+        command = f"pveha run {shell_word(options.inventory)} -m readiness"
+        prose(f"A destructive run asks these checks. For a report of all: {command}")
+    else:
+        prose("Add -v to see every answer, and what to do about each warning.")
     return _conclude(answers)
+
+
+class Screen:
+    """Prints each obstacle in full and at once, and then as many warnings as fit."""
+
+    def __init__(self, *, verbose: bool) -> None:
+        self.verbose = verbose
+        self._free_rows = _HEIGHT - _LAST_ROWS
+
+    def row(self, word: str, text: str) -> None:
+        self._free_rows -= _height(text)
+        prose(f"{word:<{COLUMN}}{text}", COLUMN)
+
+    def show(self, asking: Iterable[PreflightAnswer]) -> list[PreflightAnswer]:
+        """Print the answers that need attention, and return all."""
+        answers = []
+        for answer in asking:
+            answers.append(answer)
+            is_obstacle = answer.verdict in ("no", "cant_tell") and not answer.warns
+            if is_obstacle or self.verbose:
+                self.row(_word(answer), _ADVICE_TO_CHECK.sub("", str(answer)))
+        if not self.verbose:
+            self._warn([answer for answer in answers if answer.warns])
+        return answers
+
+    def _warn(self, answers: list[PreflightAnswer]) -> None:
+        for shown, answer in enumerate(answers):
+            text = answer.finding.headline if answer.finding else str(answer)
+            if _height(text) > self._free_rows:
+                self.row("WARNING", f"{len(answers) - shown} not shown here")
+                return
+            self.row(_word(answer), text)
+
+
+def _height(text: str) -> int:
+    return len(wrapped(text, _WIDTH - COLUMN, indent=0))
+
+
+def _describe(screen: Screen, site: InventoryFile, path: Path) -> None:
+    """Print what the inventory alone tells."""
+    from pytest_pveha.inventory import node_digest
+
+    model = site.model
+    kind = "SIMULATED: no real system is touched" if site.simulated else "real"
+    screen.row("site", f"{site.name} ({kind}), cluster {model.cluster.name}")
+    if screen.verbose:
+        screen.row("inventory", f"{path}: valid, sha256 {site.sha256}")
+        screen.row("nodes", ", ".join(model.nodes))
+        say(f"node_digest {node_digest(list(model.nodes))}")
+        guests = [guest.id for guest in model.guests]
+        if model.find_guests is not None:
+            guests.append("the HA guests that each run finds")
+        screen.row("guests", ", ".join(guests) or "none")
+        if model.services:
+            screen.row("services", ", ".join(model.services))
+    screen.row("consent", consent(site))
+    for warning in warnings(site):
+        screen.row("warning", warning)
 
 
 WORDS = {"yes": "OK", "no": "NO", "cant_tell": "CAN'T TELL", "not_there": "NOT PROVEN"}
@@ -115,10 +169,10 @@ def _conclude(given: list[PreflightAnswer]) -> int:
     if any(answer.rejects for answer in wrong):
         then = f"every destructive run will be rejected; {then}"
     if wrong:
-        say(f"NOT READY: {len(wrong)} of {count} answers are NO; {then}")
+        prose(f"NOT READY: {len(wrong)} of {count} answers are NO; {then}")
         return NOT_READY
     if unknown:
-        say(f"CAN'T TELL: {len(unknown)} of {count} questions have no answer; {then}")
+        prose(f"CAN'T TELL: {len(unknown)} of {count} questions have no answer; {then}")
         return CANT_TELL
     apart = sum(answer.verdict == "not_there" for answer in answers)
     rest = f"; {apart} questions are about parts that the site doesn't have" if apart else ""
@@ -126,7 +180,7 @@ def _conclude(given: list[PreflightAnswer]) -> int:
     rest += (
         f"; {untold} question{'s have' if untold > 1 else ' has'} no answer, which refuses no test" if untold else ""
     )
-    say(f"READY: {'' if untold else 'all '}{count - apart} answers are OK{rest}")
+    prose(f"READY: {'' if untold else 'all '}{count - apart} answers are OK{rest}")
     return READY
 
 

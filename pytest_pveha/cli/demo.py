@@ -35,8 +35,8 @@ def run(options: argparse.Namespace) -> int:
 
     name, selection = _site_and_tests(options)
     inventory = SUITES.parent / "inventories" / name
-    say("The site is simulated: nothing real is touched, or proven. The evidence is signed with a THROW-AWAY key,")
-    say("so its seal shows that nothing was changed since, not who vouches for it.")
+    say("The site is simulated: nothing real is touched, or proven. A THROW-AWAY key")
+    say("signs the evidence, so its seal reveals changes, but nobody vouches for it.")
     with TemporaryDirectory() as folder:
         throwaway_key(key := Path(folder) / "key", "throw-away key of the demo")
         files = [
@@ -44,10 +44,11 @@ def run(options: argparse.Namespace) -> int:
             f"--pveha-signing-key={key}",
             f"--pveha-reports={REPORTS.absolute()}",
         ]
-        code = _pytest([*files, *selection])
+        code = _pytest(["--quiet", *files, *selection])
         if code == 0 and not options.k:
             say()
-            acceptance.run(argparse.Namespace(inventory=inventory, reports=REPORTS, signing_key=key, no_connect=False))
+            asked = argparse.Namespace(inventory=inventory, reports=REPORTS, signing_key=key, no_connect=False)
+            acceptance.run(asked, brief=True)
     return code
 
 

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import shutil
 import sys
 
 from pytest_pveha.report.words import clean
+from pytest_pveha.report.wrapping import wrapped
+
+COLUMN = 12
 
 
 def say(text: str = "") -> None:
@@ -12,9 +16,18 @@ def say(text: str = "") -> None:
     print(clean(text).replace("\n", " "), flush=True)
 
 
+def prose(text: str, indent: int | None = None) -> None:
+    """Print one line, which a terminal gets broken between words."""
+    if not sys.stdout.isatty():
+        say(text)
+        return
+    for line in wrapped(clean(text), shutil.get_terminal_size().columns, indent):
+        say(line)
+
+
 def row(word: str, text: str) -> None:
     """Print one line that begins with a word in a column."""
-    say(f"{word:<12}{text}")
+    say(f"{word:<{COLUMN}}{text}")
 
 
 def reading(done: int, of: int) -> None:

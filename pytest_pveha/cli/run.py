@@ -72,6 +72,7 @@ def command(options: argparse.Namespace) -> list[str]:
     arguments = _arguments(options)
     return [
         *pytest_command(arguments),
+        "--no-header",
         f"--pveha-inventory={options.inventory.absolute()}",
         "-m",
         "destructive",

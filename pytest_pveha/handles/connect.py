@@ -58,11 +58,12 @@ def connect(inventory: InventoryFile, clock: Clock) -> Site:
 
 def site_over(inventory: InventoryFile, api: PveApi, nodes: Nodes, clock: Clock) -> Site:
     """Return the site's handles, which use this API and these nodes."""
+    cluster = BareCluster(nodes, api, clock) if isinstance(api, NoApi) else Cluster(api, nodes)
     return Site(
         name=inventory.name,
         simulated=inventory.simulated,
         clock=clock,
-        cluster=BareCluster(nodes, api, clock) if isinstance(api, NoApi) else Cluster(api, nodes),
+        cluster=cluster,
         ceph=Ceph(api),
         nodes=nodes,
         inside=lambda sid, node: inside(sid, node, api, nodes),
@@ -72,8 +73,8 @@ def site_over(inventory: InventoryFile, api: PveApi, nodes: Nodes, clock: Clock)
         monitoring=monitoring_of(inventory, clock),
         storages=Storages(api),
         replication=Replication(api),
-        guests=Guests(_guests(inventory, ha=True)),
-        without_ha=tuple(_guests(inventory, ha=False)),
+        guests=Guests(_guests(inventory, cluster, ha=True)),
+        without_ha=tuple(_guests(inventory, cluster, ha=False)),
         services=tuple(
             ClusteredService(one.members, one.needed, one.rto, probed(f"service:{name}", one.probes, inventory.base))
             for name, one in inventory.model.services.items()
@@ -282,14 +283,15 @@ def _refuse_unusable(inventory: InventoryFile, where: str, device: Driver) -> No
         raise UsageError(f"{inventory.path}: {where}.driver: {lacks}")
 
 
-def _guests(inventory: InventoryFile, *, ha: bool) -> list[Guest]:
-    return [guest_of(inventory, guest) for guest in inventory.model.guests if guest.ha == ha]
+def _guests(inventory: InventoryFile, cluster: Cluster, *, ha: bool) -> list[Guest]:
+    return [guest_of(inventory, guest, cluster) for guest in inventory.model.guests if guest.ha == ha]
 
 
-def guest_of(inventory: InventoryFile, entry: GuestBlock) -> Guest:
+def guest_of(inventory: InventoryFile, entry: GuestBlock, cluster: Cluster | None = None) -> Guest:
     """Return the handle for that entry of the inventory."""
     return replace(
         probed(entry.id, entry.probes, inventory.base),
+        cluster=cluster,
         tier=entry.tier,
         preferred_node=entry.preferred_node,
         canary=entry.canary,

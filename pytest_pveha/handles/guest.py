@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import KW_ONLY, dataclass, field
 from types import MappingProxyType
-from typing import TypeVar
+from typing import SupportsIndex, TypeVar, overload
 
-from pytest_pveha.errors import SiteError, Unnamed
+from pytest_pveha.errors import SiteError, Unnamed, UsageError
 from pytest_pveha.handles.application import Client, Host, Page
+from pytest_pveha.handles.cluster import Cluster
 from pytest_pveha.handles.node import Node
 from pytest_pveha.passes import in_parallel
 
@@ -62,6 +63,18 @@ class Guest:
     """Whether its node is asked if its process runs."""
     moved: dict[str, str] = field(default_factory=dict, compare=False, repr=False)
     """Host in the inventory → the address that the guest got instead during the run. Its probes share this."""
+    cluster: Cluster | None = field(default=None, compare=False, repr=False)
+
+    @property
+    def is_running(self) -> bool:
+        """Return whether the guest runs now. Raises SiteError if its node doesn't respond."""
+        if self.cluster is None:
+            raise UsageError(f"{self.sid} is no guest of the inventory, so it can't be asked")
+        listed = self.cluster.guests().get(self.sid)
+        if listed is None:
+            raise SiteError(f"the cluster lists no {self.sid}: it is gone, or our API token may not see it")
+        # the list calls the guests of a dead node "running" for minutes
+        return self.cluster.guest_status(self.sid, listed.node) == "running"
 
     @property
     def asked_slowly(self) -> bool:
@@ -88,12 +101,30 @@ class Guest:
 
 
 class Guests(tuple[Guest, ...]):
-    """Guests in the order of the inventory."""
+    """Guests in the order of the inventory; ``guests["vm:100"]`` is one of them."""
 
     __slots__ = ()
 
     def __new__(cls, members: Iterable[Guest]) -> Guests:
         return super().__new__(cls, tuple(members))
+
+    @overload
+    def __getitem__(self, key: str | SupportsIndex) -> Guest: ...
+
+    @overload
+    def __getitem__(self, key: slice) -> tuple[Guest, ...]: ...
+
+    def __getitem__(self, key: str | SupportsIndex | slice) -> Guest | tuple[Guest, ...]:
+        if not isinstance(key, str):
+            return super().__getitem__(key)
+        if key not in self:
+            raise UsageError(f"{key} is not among these guests: {', '.join(self.sids) or 'none'}")
+        return self[self.sids.index(key)]
+
+    def __contains__(self, guest: object) -> bool:
+        if isinstance(guest, str):
+            return guest in self.sids
+        return super().__contains__(guest)
 
     @property
     def sids(self) -> tuple[str, ...]:

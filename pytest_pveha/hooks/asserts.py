@@ -1,4 +1,7 @@
-"""The asserts of a readiness test: those that pass are its claims, and one that fails is its finding."""
+"""The asserts of a test: those that pass are its claims, and one that fails is its finding.
+
+In a destructive test, an assert that passes before the first fault shows nothing about that fault, and is no claim.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +9,7 @@ import ast
 import inspect
 import re
 from collections import Counter
-from collections.abc import Generator
+from collections.abc import Callable, Generator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any
@@ -16,10 +19,11 @@ from _pytest.assertion import rewrite
 
 from pytest_pveha.judge import violations
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.record.kinds import AuditLine
+from pytest_pveha.record.journal import Line
+from pytest_pveha.record.kinds import AuditLine, FaultInject
 from pytest_pveha.run.current import OPEN_RUN
 from pytest_pveha.scenario.claims import Claims
-from pytest_pveha.selection.suite_test import suite_test
+from pytest_pveha.selection.suite_test import SuiteTest, suite_test
 
 
 class Asserts:
@@ -27,7 +31,8 @@ class Asserts:
 
     def __init__(self) -> None:
         self._module: dict[str, Any] | None = None
-        """The globals of the readiness test that is being called."""
+        """The globals of the test that is being called."""
+        self._counts_now: Callable[[], bool] = lambda: False
         self._passed = Counter[str]()
 
     @pytest.hookimpl(wrapper=True)
@@ -43,10 +48,11 @@ class Asserts:
 
     @pytest.hookimpl(wrapper=True)
     def pytest_pyfunc_call(self, pyfuncitem: pytest.Function) -> Generator[None, object, object]:
-        """Claim the asserts of a readiness test that ran to its end."""
+        """Claim the asserts of a test that ran to its end."""
         run, test = pyfuncitem.config.stash.get(OPEN_RUN, None), suite_test(pyfuncitem)
-        if run is None or test is None or not test.only_looks:
+        if run is None or test is None:
             return (yield)
+        self._counts_now = lambda: assert_counts(test, run.journal.lines)
         self._module, self._passed = getattr(inspect.unwrap(pyfuncitem.function), "__globals__", None), Counter()
         try:
             result = yield
@@ -64,8 +70,16 @@ class Asserts:
         frame = inspect.currentframe()
         while frame is not None and frame.f_code is not rewrite._call_assertion_pass.__code__:
             frame = frame.f_back
-        if frame is not None and frame.f_back is not None and frame.f_back.f_globals is self._module:
+        is_own = frame is not None and frame.f_back is not None and frame.f_back.f_globals is self._module
+        if is_own and self._counts_now():
             self._passed[orig] += 1
+
+
+def assert_counts(test: SuiteTest, journal: Sequence[Line]) -> bool:
+    """Return whether an assert that passes now is a claim. A test's event has happened before the test is called."""
+    if test.only_looks or test.event:
+        return True
+    return any(line.kind == FaultInject.KIND and line.test == test.id for line in reversed(journal))
 
 
 def _reword(error: AssertionError, test: str) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 from typing import Any
 
 from pytest_pveha.errors import printable
@@ -13,8 +14,8 @@ from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.judge.verdict import Verdict
 from pytest_pveha.planning.preview import Estimate
 from pytest_pveha.record.journal import read
-from pytest_pveha.report.terminal import by_hand, detail_lines, summary_lines
-from pytest_pveha.report.words import clean
+from pytest_pveha.report import words
+from pytest_pveha.report.terminal import Styled, by_hand, detail_lines, ending, summary_lines
 from pytest_pveha.run.run import Run
 from pytest_pveha.selection import rest
 from pytest_pveha.terms.durations import length
@@ -53,18 +54,35 @@ def conclude(
     *lines, last = _summary(progress, run, verdict, comparison)
     progress.section("proven and not proven")
     if progress.verbose and estimate.seconds and verdict.spent is not None:
-        lines.append(f"estimated {as_range(estimate.seconds)}, took {length(verdict.spent.whole)}")
-    for line in [*lines, f"report:  {clean(str(run.folder / 'report.html'))}", *sealed]:
-        progress.line(line)
+        lines.append(Styled(f"estimated {as_range(estimate.seconds)}, took {length(verdict.spent.whole)}"))
+    for text, style in lines:
+        progress.prose(text, style)
+    folder = progress.path(run.folder)
+    progress.line("")
+    progress.line(f"report:  {folder / 'report.html'}")
+    for line in sealed:
+        progress.prose(line.replace(shell_word(run.folder), shell_word(folder)))
     if verdict.verdict == "dirty":
         for line in by_hand(read(run.folder / "journal.jsonl"), str(run.declared.path)):
             progress.line(line, red=True, bold=True)
-    for line in _how_to_continue(run, verdict, arguments):
-        progress.line(line)
-    progress.line(last, red=verdict.verdict == "dirty")
+    for line in _how_to_continue(run, verdict, arguments, folder) or _how_to_sign(progress, run, verdict, arguments):
+        progress.line(line, bold=True)
+    progress.prose(last.text, last.style, "bold")
 
 
-def _how_to_continue(run: Run, verdict: Verdict, arguments: Sequence[str]) -> list[str]:
+def _how_to_sign(progress: Progress, run: Run, verdict: Verdict, arguments: Sequence[str]) -> list[str]:
+    """Return the command for the acceptance record, after an accepted run with faults."""
+    if words.word(verdict.verdict) != "accepted" or not run.asked.destructive or progress.quiet:
+        return []
+    command = f"pveha acceptance {shell_word(progress.path(run.declared.path))}"
+    reports = run.folder.parents[1]
+    if reports != Path("reports").absolute():
+        command += f" --reports {shell_word(progress.path(reports))}"
+    key = [shell_word(word) for word in arguments if word.startswith("--pveha-signing-key=")]
+    return [" ".join([f"next:    {command}", *key])]
+
+
+def _how_to_continue(run: Run, verdict: Verdict, arguments: Sequence[str], folder: Path) -> list[str]:
     """Return the command for the selected tests that aren't accepted, if there are any."""
     if run.declared.updating:
         return _how_to_finish_update(run, verdict)
@@ -75,7 +93,7 @@ def _how_to_continue(run: Run, verdict: Verdict, arguments: Sequence[str]) -> li
     tests = f"the {len(left)} tests that are" if len(left) > 1 else "the test that is"
     only_rejected = all(word == "rejected" for word in left)
     purpose = f"after the fix, repeat {tests} rejected" if only_rejected else f"to continue with {tests} left"
-    return [f"{purpose}:", f"  {rest.command(arguments, run.folder)}"]
+    return [f"{purpose}:", f"  {rest.command(arguments, folder)}"]
 
 
 def _how_to_finish_update(run: Run, verdict: Verdict) -> list[str]:
@@ -100,8 +118,8 @@ def conclude_incomplete(progress: Progress, run: Run, verdict: Verdict | None, w
     dirty = run.dirty or (verdict is not None and verdict.verdict == "dirty")
     progress.line("")  # pytest may not have printed its own summary
     progress.section("no verdict" if verdict is None else "proven and not proven")
-    for line in [] if verdict is None else _summary(progress, run, verdict):
-        progress.line(line)
+    for line, _ in [] if verdict is None else _summary(progress, run, verdict):
+        progress.prose(line)
     lines = [f"THE RECORD IS INCOMPLETE: {why}"]
     if dirty:
         lines += by_hand(read(run.folder / "journal.jsonl", tolerant_tail=True), str(run.declared.path))
@@ -117,11 +135,19 @@ def conclude_incomplete(progress: Progress, run: Run, verdict: Verdict | None, w
     return DIRTY if dirty else UNRECORDED
 
 
-def _summary(progress: Progress, run: Run, verdict: Verdict, comparison: Mapping[str, Any] | None = None) -> list[str]:
-    return [*(detail_lines(verdict.to_json()) if progress.verbose else ()), *summary(run, verdict, comparison)]
+def _summary(
+    progress: Progress, run: Run, verdict: Verdict, comparison: Mapping[str, Any] | None = None
+) -> list[Styled]:
+    judged = verdict.to_json()
+    details = detail_lines(judged) if progress.verbose else []
+    return [*map(Styled, details), *ending(judged, _environment(run, comparison), brief=not progress.verbose)]
 
 
 def summary(run: Run, verdict: Verdict, comparison: Mapping[str, Any] | None) -> list[str]:
     """Return the run on one screen; the last line is the verdict."""
+    return summary_lines(verdict.to_json(), _environment(run, comparison))
+
+
+def _environment(run: Run, comparison: Mapping[str, Any] | None) -> dict[str, Any]:
     names = {guest.id: guest.name for guest in run.declared.model.guests if guest.name}
-    return summary_lines(verdict.to_json(), {"guests": names, "comparison": comparison})
+    return {"guests": names, "comparison": comparison}

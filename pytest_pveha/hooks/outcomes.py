@@ -125,6 +125,7 @@ class Outcomes:
             run.clock.now().mono / 1e9,
             0.0 if happened else self._planned(test),
             f"{test.title}{f' [{part}]' if part else ''}",
+            only_looks=test.only_looks,
         )
         try:
             run.begin(test.id, test.title, takes)
@@ -165,7 +166,7 @@ class Outcomes:
         self._progress.correct(estimate.seconds, self._planned(first))
         if left := sum(not decision.runs for decision in self._decisions.values()):
             rest = f"; new estimate: {estimate}" if estimate.tests else ""
-            self._progress.line(f"{left} test{'s' * (left > 1)} will be refused or skipped{rest}")
+            self._progress.prose(f"{left} test{'s' * (left > 1)} will be refused or skipped{rest}")
 
     def _refuse(self, run: Run, test: SuiteTest, takes: float) -> None:
         """Raise as ``Run.refuse_destructive`` does, or if the test is skipped or refused on all of its targets."""
@@ -225,12 +226,10 @@ class Outcomes:
         self._cancelled.update(whole)
         if whole:
             count, why = len(whole), next(iter(whole.values()))
-            self._progress.line(
-                f"  {count} later test{'s are' if count > 1 else ' is'} cancelled: {why.text}", red=True
-            )
+            self._progress.prose(f"  {count} later test{'s are' if count > 1 else ' is'} cancelled: {why.text}", "red")
         guests = {why.subject: why for name, reasons in stopped.items() if name not in whole for why in reasons}
         for guest, why in guests.items():
-            self._progress.line(f"  later tests that lose the node of {guest} are cancelled: {why.text}", red=True)
+            self._progress.prose(f"  later tests that lose the node of {guest} are cancelled: {why.text}", "red")
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_pyfunc_call(self, pyfuncitem: pytest.Function) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from dataclasses import replace
 from functools import partial
 
@@ -22,6 +22,7 @@ from pytest_pveha.planning.strikes import faults_granted
 from pytest_pveha.planning.trials import with_trials
 from pytest_pveha.run.evacuations import NOT_GRANTED, Evacuations
 from pytest_pveha.run.run_plan import Staging
+from pytest_pveha.selection import preset, rest
 from pytest_pveha.selection.suite_test import NODE_OPTION, SuiteTest
 from pytest_pveha.terms.finding import Finding, carried_by
 from pytest_pveha.terms.left_out import SPARES_PRODUCTION
@@ -30,6 +31,13 @@ from pytest_pveha.update import turns
 from pytest_pveha.update.earlier import Earlier
 
 OPTION = "--pveha-production"
+
+
+def only_restores(tests: Sequence[SuiteTest], test_guests: Set[str]) -> bool:
+    """Return whether all destructive tests only restore production's backups, and so need no test guest."""
+    kinds = {frozenset(test.declared.families) for test in tests if test.declared}
+    targets = {test.params.get("guest") for test in tests}
+    return kinds == {frozenset({"restore"})} and targets.isdisjoint(test_guests)
 
 
 class PinnedTests:
@@ -65,6 +73,11 @@ class PinnedTests:
         lists = option.help or option.showfixtures or (option.collectonly and not only_plans(self._config))
         return not (lists or option.markexpr == "readiness" or self._config.getoption("--pveha-no-connect"))
 
+    @property
+    def _completes_record(self) -> bool:
+        """Whether the run is to answer "Would it come back?" for the record. That answer needs this run's trials."""
+        return bool(self._config.getoption(preset.RESTORE_ALL) or self._config.getoption(rest.OPTION))
+
     def arrange(
         self, tests: Sequence[SuiteTest], history: History, *, reorder: bool, one_run: bool = True
     ) -> tuple[list[SuiteTest], dict[SuiteTest, Finding]]:
@@ -76,6 +89,9 @@ class PinnedTests:
         inventory, own = self.inventory, self.staging.guests
         if self._earlier is not None:
             return self._arrange_update(tests, history, self._earlier), {}
+        if only_restores(tests, inventory.own_ids) and not self._completes_record:
+            self.staging = Staging()
+            return list(tests), {}
         gone = {test: why for test in tests if (why := without_network(test, own))}
         if empties_nodes(inventory.production) and own and any(test.declared for test in tests):
             try:

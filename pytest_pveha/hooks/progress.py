@@ -1,7 +1,7 @@
 """What the terminal shows while tests run: which test, what is broken, what the run waits for, and the time left.
 
 A terminal keeps a line for each finished test, and shows the present one below them. A log gets plain lines: the test,
-what it breaks, and its result. ``-v`` prints every step.
+what it breaks, and its result. Readiness tests that pass share one line. ``-v`` prints every step.
 """
 
 from __future__ import annotations
@@ -9,7 +9,8 @@ from __future__ import annotations
 import contextlib
 import os
 import shutil
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Generator, Mapping, Sequence
+from pathlib import Path
 from typing import Any, Final
 
 import pytest
@@ -22,7 +23,9 @@ from pytest_pveha.judge import caveats
 from pytest_pveha.record.journal import Line
 from pytest_pveha.record.kinds import AboutFault, FaultClose, FaultInject, FaultPlan
 from pytest_pveha.report.junit import PROPERTY
+from pytest_pveha.report.terminal import colour
 from pytest_pveha.report.words import short
+from pytest_pveha.report.wrapping import wrapped
 from pytest_pveha.run.current import OPEN_RUN
 from pytest_pveha.terms.durations import length
 
@@ -58,6 +61,10 @@ class Progress:
         self._outages = outages.Outages()
         self._live = False
         """Whether the terminal ends with lines that change."""
+        self._only_looks = False
+        self._held_title = ""
+        """A readiness test's first line in a log. It is printed only if another line about that test follows."""
+        self._passed_checks, self._warned_checks = 0, 0
 
     # --- called by the run -------------------------------------------------------------------------------------
 
@@ -69,18 +76,26 @@ class Progress:
         """Note how long all tests will take after all, and the present one, which is the first that takes time."""
         self._expected, self._ahead = present, max(0.0, seconds - present)
 
-    def begin(self, now: float, expected: float, title: str) -> None:
+    def begin(self, now: float, expected: float, title: str, *, only_looks: bool = False) -> None:
         """Show the title of a test that is expected to take so many seconds; 0: not known."""
+        self._only_looks, self._held_title = only_looks, ""
+        if not only_looks:
+            self._sum_up_checks()
         self._number += 1
         self._title = title
         self._opened = self._opened or (now, self._real())
         self._start, self._expected, self._waiting_for, self._broken = now, expected, "", ""
         self._ahead = max(0.0, self._ahead - expected)
         self._printed_at = now if self.verbose else self._real()
-        if self.verbose or not self._can_change:
-            self.line(f"{self._place(now)}: {title}")
+        heading = f"{self._place(now)}: {title}"
+        if self.verbose:
+            self.line(heading)
+        elif self._can_change:
+            self._draw([(heading, "bold")])
+        elif only_looks:
+            self._held_title = heading
         else:
-            self._draw([(f"{self._place(now)}: {title}", "bold")])
+            self.line(heading)
 
     def result(self, test: Mapping[str, Any]) -> None:
         """Print the line of a test that was judged; ``test`` is its object in verdict.json."""
@@ -88,17 +103,38 @@ class Progress:
             return
         verdict, figure = test["verdict"], result_line.main_figure(test)
         warned = any(finding["level"] == "warning" for finding in test["findings"])
+        if self._only_looks and verdict == "accepted":
+            self._passed_checks += 1
+            if warned:
+                self._warned_checks += 1
+            self._held_title = ""
+            return
+        self._print_held_title()
         said = ", ".join(filter(None, [figure, "with a warning" * warned]))
         said = ". ".join(filter(None, [said, caveats.caveat(test)]))
         if self._can_change:
             text = f"{verdict:<8}  {result_line.name(test['id'])}{f': {said}' if said else ''}"
-            self.line(text, **{result_line.colour(caveats.shown(test)): True})
+            self.prose(text, colour(caveats.shown(test)), indent=len("accepted  "))
         elif said and verdict == "accepted":
             self.line(f"  {verdict}: {said}")
 
     def end(self) -> None:
         """Note that the last test is over."""
         self._ended, self._title = True, ""
+        self._sum_up_checks()
+
+    def _sum_up_checks(self) -> None:
+        if not self._passed_checks:
+            return
+        tests = "1 readiness test" if self._passed_checks == 1 else f"{self._passed_checks} readiness tests"
+        warned = f", {self._warned_checks} with a warning" if self._warned_checks else ""
+        self.line(f"accepted  {tests}{warned}", green=True)
+        self._passed_checks, self._warned_checks = 0, 0
+
+    def _print_held_title(self) -> None:
+        title, self._held_title = self._held_title, ""
+        if title:
+            self.line(title)
 
     def tell(self, now: float, waiting_for: str, saw: str, broken: str = "") -> None:
         """Show what the run waits for, what it last saw, and what is broken now.
@@ -106,7 +142,7 @@ class Progress:
         An empty ``waiting_for`` makes it a message that people must read.
         """
         if not waiting_for:
-            self.line(f"  {saw}")
+            self.prose(f"  {saw}")
         elif self.verbose:
             self._tell_all(now, waiting_for, saw)
         elif self._can_change:
@@ -184,9 +220,32 @@ class Progress:
         """Whether every step and the whole summary are wanted."""
         return self._config.get_verbosity() > 0
 
+    @property
+    def quiet(self) -> bool:
+        return self._config.get_verbosity() < 0
+
     def line(self, text: str, **markup: bool) -> None:
         """Print one line. Control characters in it, such as those in a guest's name, are spelled out."""
         self._write(lambda reporter: reporter.write_line(printable(text).replace("\n", " "), **markup))
+
+    def prose(self, text: str, *styles: str, indent: int | None = None) -> None:
+        """Print one line, which a terminal gets broken between words."""
+        text = printable(text).replace("\n", " ")
+        markup = {style: True for style in styles if style}
+
+        def write(reporter: Any) -> None:
+            rows = wrapped(text, shutil.get_terminal_size().columns, indent) if self._can_change else [text]
+            for row in rows:
+                reporter.write_line(row, **markup)
+
+        self._write(write)
+
+    def path(self, path: Path) -> Path:
+        """Return the path as short as a terminal's user would type it. A log may be read elsewhere, so it gets all."""
+        here = self._config.invocation_params.dir
+        if self._can_change and path.is_relative_to(here):
+            return path.relative_to(here)
+        return path
 
     def section(self, heading: str) -> None:
         """Print a heading."""
@@ -220,6 +279,7 @@ class Progress:
             self._live = False
 
     def _write(self, act: Callable[[Any], None]) -> None:
+        self._print_held_title()
         self.clear()
 
         def on_new_line(reporter: Any) -> None:
@@ -250,6 +310,27 @@ class Progress:
     def _is_ours(self, test: str) -> bool:
         return test in self._tests and not self.verbose
 
+    def count_only(self, items: Sequence[pytest.Item]) -> None:
+        """Make pytest count only these tests. It knows few of our reasons to leave one out; the summary has all."""
+        if self._reporter is not None:
+            self._reporter._numcollected = len(items)
+            self._reporter.stats.pop("deselected", None)
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_terminal_summary(self, terminalreporter: Any) -> Generator[None, None, None]:
+        """Keep other plugins from announcing their files in the run's folder: the ending names its report."""
+        run, write_sep = self._config.stash.get(OPEN_RUN, None), terminalreporter.write_sep
+        if run is None or self.verbose:
+            return (yield)
+
+        def write_others(sep: str, title: str | None = None, *more: Any, **markup: Any) -> None:
+            if run.folder.name not in (title or ""):
+                write_sep(sep, title, *more, **markup)
+
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(terminalreporter, "write_sep", write_others)
+            return (yield)
+
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_logstart(self, nodeid: str) -> None:
         """Keep pytest from naming the file of a test that has a line of ours."""
@@ -262,9 +343,9 @@ class Progress:
         """Make room for what pytest prints, and print why a test of ours was not accepted."""
         self.clear()
         if self._is_ours(report.nodeid) and report.failed and _judged(report):
-            self.line(f"  {short(report.longreprtext, 500)}", red=True)
+            self.prose(f"  {short(report.longreprtext, 500)}", "red")
         elif self._is_ours(report.nodeid) and report.skipped and isinstance(report.longrepr, tuple):
-            self.line(f"  {short(report.longrepr[2].removeprefix('Skipped: '), 500)}")
+            self.prose(f"  {short(report.longrepr[2].removeprefix('Skipped: '), 500)}")
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_report_teststatus(self, report: pytest.TestReport) -> tuple[str, str, str] | None:

@@ -8,19 +8,12 @@ from typing import Any
 from pytest_pveha.judge.registry import MEASURES
 from pytest_pveha.report import words
 from pytest_pveha.terms import figures
-from pytest_pveha.terms.verdicts import UNCOUNTED
 
 
 def name(test: str) -> str:
     """Return the short name for a test's id: ``power loss of one node [other-1]``."""
     role = words.role(test)
     return f"{words.scenario(test)}{f' [{role}]' if role else ''}"
-
-
-def colour(verdict: str) -> str:
-    if verdict in UNCOUNTED:
-        return "light"
-    return {"accepted": "green", "rejected": "red", "dirty": "red"}.get(verdict, "yellow")
 
 
 def main_figure(test: Mapping[str, Any]) -> str:

@@ -87,10 +87,12 @@ class RunSession:
     # --- before the first test ---------------------------------------------------------------------------------
 
     @pytest.hookimpl(wrapper=True)
-    def pytest_collection_finish(self) -> Generator[None, None, None]:
-        """Print a plan without pytest's tree of the collected tests."""
+    def pytest_collection_finish(self, session: pytest.Session) -> Generator[None, None, None]:
+        """Print a plan without pytest's tree of the collected tests, and let pytest count as the run does."""
         option = self._config.option
         option.collectonly = option.collectonly and not only_plans(self._config)
+        if self._inventory is not None and not option.collectonly and suite_tests(session.items):
+            self._progress.count_only(session.items)
         try:
             return (yield)
         finally:
@@ -145,12 +147,12 @@ class RunSession:
         emptied = [evacuation.node for evacuation in asked.staging.emptied]
         reasons = why_due(reports, inventory, present, LiveClock().utc(), tests, emptied)
         for reason in reasons:
-            self._progress.line(f"due: {reason}")
+            self._progress.prose(f"due: {reason}")
         if reasons:
             return True
         if present.unchecked:
             self._not_proven(inventory, f"can't tell whether a run is due. {' '.join(present.unchecked)}")
-        self._progress.line(f"site {inventory.name}: nothing is due, and nothing was touched")
+        self._progress.prose(f"site {inventory.name}: nothing is due, and nothing was touched")
         return False
 
     def _not_proven(self, inventory: InventoryFile, why: str) -> NoReturn:
@@ -204,35 +206,35 @@ class RunSession:
                     f"not proven: {run.folder}: the approval cannot be kept: {error.strerror}", conclusion.UNRECORDED
                 )
         if missing := preview.missing(tests, run.clock):
-            self._progress.line("missing, so the sealed report will lack it:", yellow=True)
+            self._progress.prose("missing, so the sealed report will lack it:", "yellow")
             for answer in missing:
-                self._progress.line(f"  {'' if answer.warns else 'NO  '}{answer}", yellow=True)
-        self._progress.line(f"site {inventory.name}: run {run.id}, evidence in {run.folder}")
+                self._progress.prose(f"  {'' if answer.warns else 'NO  '}{answer}", "yellow")
+        self._progress.prose(f"site {inventory.name}: run {run.id}, evidence in {self._progress.path(run.folder)}")
         self._progress.expect([test.id for test in tests], expected.seconds)
         if not expected.tests:
             return
-        self._progress.line(f"estimate: {expected}")
+        self._progress.prose(f"estimate: {expected}")
         for line in not_granted(asked.not_granted):
-            self._progress.line(line)
+            self._progress.prose(line)
         if not self._prompt.listens and (notice := first_loss_notice(inventory, asked.history, tests)):
-            self._progress.line(f"warning: {notice}", yellow=True)
-        if left_out(inventory, self._selected.scope):
-            self._progress.line(
+            self._progress.prose(f"warning: {notice}", "yellow")
+        if left_out(inventory, self._selected.scope) and not self._config.getoption("--pveha-preset"):
+            self._progress.prose(
                 f"scope {self._selected.scope} doesn't repeat every test for every node and guest (guests take turns "
                 "from run to run); --pveha-scope all does"
             )
 
     def _tell_expired(self, inventory: InventoryFile) -> None:
         for line in expired(inventory, LiveClock().utc().date()):
-            self._progress.line(f"warning: {line}", yellow=True)
+            self._progress.prose(f"warning: {line}", "yellow")
 
     def _warn(self, inventory: InventoryFile) -> None:
         self._tell_expired(inventory)
         if not inventory.simulated and ends_with_ssh(os.environ):
-            self._progress.line(
+            self._progress.prose(
                 "warning: this run ends when your SSH connection breaks, after healing what is broken then; to keep it "
                 "running, start it in tmux or screen",
-                yellow=True,
+                "yellow",
             )
 
     def _tell(self, waiting_for: str, saw: str) -> None:
@@ -291,7 +293,7 @@ class RunSession:
         self, inventory: InventoryFile, verdict: str, exit_code: int, summary: list[str], folder: Path | None = None
     ) -> None:
         if trouble := notify_verdict(inventory, verdict, exit_code, summary, folder):
-            self._progress.line(f"warning: the verdict wasn't passed on: {trouble}", yellow=True)
+            self._progress.prose(f"warning: the verdict wasn't passed on: {trouble}", "yellow")
 
     def _write_other_reports(
         self, session: pytest.Session, run: Run, run_folder: RunFolder

@@ -117,7 +117,7 @@ class Consent(Block):
     cluster: ClusterName
     """The cluster that may be broken. Must equal `cluster.name`."""
     node_digest: NodeDigest | None = None
-    """Checksum of the node names; destructive tests need it. `pveha check` prints it, and so does `printf
+    """Checksum of the node names; destructive tests need it. `pveha check -v FILE` prints it, and so does `printf
     'pve1\\npve2\\npve3' | sha256sum` with the sorted names. A changed node list voids the consent."""
     granted_by: Label
     """Who allows it."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from pytest_pveha.errors import AuthRefused, SiteError
 from pytest_pveha.faults.safety.objections.codes import Cause, cause_of
@@ -28,6 +28,8 @@ class PreflightAnswer:
     """Whether its cause ends by itself."""
     rejects: bool = False
     """Whether it rejects every destructive run, although it refuses no test."""
+    finding: Finding | None = field(default=None, compare=False)
+    """The finding that it tells, if any."""
 
     @classmethod
     def of(cls, what: str, finding: Finding, *, blocks: bool = True, only: tuple[str, ...] = ()) -> PreflightAnswer:
@@ -37,7 +39,8 @@ class PreflightAnswer:
         text = finding.details if finding.details and what in finding.headline else finding.text  # not the title twice
         saw = f"{text}. {finding.remedy}" if finding.remedy else text
         verdict: Verdict = "cant_tell" if unknown else "no"
-        return cls(verdict, what, saw, blocks and finding.counts, only, not finding.counts, cause is Cause.PASSING)
+        passes = cause is Cause.PASSING
+        return cls(verdict, what, saw, blocks and finding.counts, only, not finding.counts, passes, finding=finding)
 
     def __str__(self) -> str:
         return f"{self.what}: {self.saw}"

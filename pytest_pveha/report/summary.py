@@ -20,10 +20,10 @@ from pytest_pveha.terms import durations, left_out
 from pytest_pveha.terms.figures import figure, objective
 from pytest_pveha.terms.finding import some
 from pytest_pveha.terms.updates import UPDATE, WATCH
-from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, GATE, RUN, UNCOUNTED, WORST_FIRST
+from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, GATE, RUN, UNCOUNTED, WORST_FIRST, is_test
 
 NOT_COVERED: Final = "not covered"
-_NO_TESTS = (GATE, ALERTS, COME_BACK)
+_WITH_OWN_SENTENCE: Final = (GATE, ALERTS, COME_BACK)
 _MOST_CAUSES: Final = 3
 _LOOK_IT_UP: Final = "Read in the report what it found"
 """The remedy of a user's own check or measure that names none."""
@@ -86,6 +86,8 @@ class KeyFigure:
     measure: str = ""
     trend: tuple[Point, ...] = ()
     """The figure in the last runs and this one, oldest first; empty if fewer than two measured it."""
+    note: str = ""
+    """What a classic test didn't show. ``about`` ends with it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,8 +110,12 @@ class Summary:
     """What has changed about the guests since the last test."""
     signature: str
     """Who should have signed the evidence. The report is written before the seal, so it can't vouch for it."""
-    sentence: str
-    """Explains the verdict by its causes."""
+    reason: str
+    """Explains the verdict by its causes, and names the tested nodes."""
+    production: str
+    """What the run did to production, and what it shows about it."""
+    reservations: str
+    """Counts the warnings, and says if isolation stood in for a power cut."""
     failed: tuple[Open, ...]
     """What keeps the run from being accepted, most important first."""
     warnings: tuple[Warned, ...]
@@ -132,6 +138,11 @@ class Summary:
     """That update's reboots and moves."""
     alerts: str = ""
     """Which faults raised an alert, and when; empty if the run didn't check that."""
+
+    @property
+    def sentence(self) -> str:
+        """All that a report says beside the verdict."""
+        return words.joined(self.reason, self.production, self.reservations)
 
     @property
     def further(self) -> list[KeyFigure]:
@@ -174,13 +185,13 @@ def summarise(verdict: Mapping[str, Any], environment: Mapping[str, Any], most: 
         changed_levels=tuple(f"{row['code']} ({row['level']}): {row['reason']}" for row in verdict["levels"]),
         changed_guests=some(verdict.get("guest_changes") or (), most=8),
         signature=f"expected from {environment['signer']}" if environment.get("signer") else "none",
-        sentence=words.sentence(_sentence(verdict, tests, names))
-        + f" {tested_nodes.of_run(verdict)}".rstrip()
-        + f" {production.sentence(verdict)}".rstrip()
-        + f" {come_back.sentence(verdict.get('come_back'))}".rstrip()
-        + f" {stalls.sentence(verdict.get('stalls', ()))}".rstrip()
-        + _besides(len(warned))
-        + _isolated(tests),
+        reason=words.joined(words.sentence(_sentence(verdict, tests, names)), tested_nodes.of_run(verdict)),
+        production=words.joined(
+            production.sentence(verdict),
+            come_back.sentence(verdict.get("come_back")),
+            stalls.sentence(verdict.get("stalls", ())),
+        ),
+        reservations=words.joined(_besides(len(warned)), _isolated(tests)),
         failed=failed,
         warnings=warned,
         gaps=_at_most(max(1, most - len(failed)), list(_gaps(verdict, tests))),
@@ -204,12 +215,12 @@ def summarise(verdict: Mapping[str, Any], environment: Mapping[str, Any], most: 
 
 def _isolated(tests: Sequence[Mapping[str, Any]]) -> str:
     """Return the end of the verdict's sentence if isolation stood in for a power cut."""
-    return f" {means.told(tests)}" if any("isolation" in (test.get("means") or ()) for test in tests) else ""
+    return means.told(tests) if any("isolation" in (test.get("means") or ()) for test in tests) else ""
 
 
 def _besides(warned: int) -> str:
     """Return the sentence after the verdict's causes that counts the warnings."""
-    return f" There {'is 1 warning' if warned == 1 else f'are {warned} warnings'}." if warned else ""
+    return f"There {'is 1 warning' if warned == 1 else f'are {warned} warnings'}." if warned else ""
 
 
 def _afterwards(verdict: Mapping[str, Any]) -> str:
@@ -227,12 +238,14 @@ def _afterwards(verdict: Mapping[str, Any]) -> str:
 def _sentence(verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]], names: Mapping[str, str]) -> str:
     """Return the sentence that explains the verdict."""
     word = words.word(verdict["verdict"])
-    ran = [test for test in tests if test["id"] not in _NO_TESTS and not _is_unfinished(test)]
+    ran = [test for test in tests if is_test(test["id"]) and not _is_unfinished(test)]
     if word == "accepted" and verdict.get("update"):
         return update.accepted(verdict["update"])
     if word == "accepted":
         missing = sum(map(_is_not_selected, verdict["not_proven"]))
         more = f"; {_tests(missing)} {'was' if missing == 1 else 'were'} left out" if missing else ""
+        if not ran and any(test["id"] not in _WITH_OWN_SENTENCE for test in tests):
+            return f"Only the run's own checks and steps ran, because no selected test applies to the site{more}"
         if not ran:
             return f"Only the readiness checks ran, because the site's design rules out the selected tests{more}"
         return f"{_all(len(ran))} met {'its' if len(ran) == 1 else 'their'} objectives{more}"
@@ -245,9 +258,9 @@ def _sentence(verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]], na
         return f"Nothing was broken, because the site {ready}{_why([text for text, _ in _unready(verdict)])}"
     whole = next((item["reason"] for item in verdict["not_proven"] if item["id"] == RUN), "")
     if word == "not proven" and whole:
-        ended = f"; {len(ran)} of {_tests(sum(test['id'] not in _NO_TESTS for test in tests))} had ended by then"
+        ended = f"; {len(ran)} of {_tests(sum(is_test(test['id']) for test in tests))} had ended by then"
         return f"{whole[:1].upper()}{whole[1:]}{ended if ran else ''}"
-    concerned = sum(test["verdict"] == word for test in tests if test["id"] not in _NO_TESTS)
+    concerned = [test["id"] for test in tests if test["verdict"] == word and test["id"] not in _WITH_OWN_SENTENCE]
     if gate == word and not concerned:  # the checks refused only some faults
         ready = "is not ready" if gate == "rejected" else "may not be ready"
         return f"The site {ready} for every fault{_why([text for text, _ in _unready(verdict)])}"
@@ -258,13 +271,17 @@ def _sentence(verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]], na
         return f"{alerting}{_why(causes)}"
     if not concerned and any((test["id"], test["verdict"]) == (COME_BACK, word) for test in tests):
         return f"No test failed, but production would not come back as promised{_why(causes)}"
-    which = "the test" if concerned == len(ran) == 1 else f"{concerned} of {_tests(len(ran))}"
+    count = len([name for name in concerned if is_test(name)])
+    which = "the test" if count == len(ran) == 1 else f"{count} of {_tests(len(ran))}"
+    unproven = _tests(count)
+    if concerned and not count:
+        which = unproven = "a step before or after a test"
     which = "the update" if verdict["scope"] == WATCH else which
     said = {
         "rejected": f"{words.capital(which)} failed",
         "inconclusive": f"Nothing failed, but {which} can't be judged",
         "invalid": f"Nothing failed, but in {which} the fault had no lasting effect",
-        "not proven": f"Nothing failed, but {_tests(concerned)} proved nothing",
+        "not proven": f"Nothing failed, but {unproven} proved nothing",
     }.get(word, word)
     return f"{said}{_why(causes)}"
 
@@ -323,7 +340,7 @@ def _causes(tests: Iterable[Mapping[str, Any]], verdict: str, names: Mapping[str
 
 def _name(test_id: str) -> str:
     """Return the test's short name. Readiness checks share a few test functions, so the check names them."""
-    check = words.role(test_id) if "readiness/" in test_id.partition("::")[0] else ""
+    check = words.role(test_id) if words.is_readiness_check(test_id) else ""
     return f"readiness check {check}" if check else words.scenario(test_id)
 
 
@@ -467,12 +484,12 @@ def _classic(result: classic.Result, names: Mapping[str, str]) -> KeyFigure:
     note = "" if claim and claim["verdict"] == result.verdict != "accepted" else result.note
     note = words.short(words.named(note, names, with_ids=False), 120)
     if claim is None:
-        return KeyFigure(name, result.shown, "not measured", about=note)
+        return KeyFigure(name, result.shown, "not measured", about=note, note=note)
     whose = f" of {names.get(claim['subject'], claim['subject'])}" if ":" in claim["subject"] else ""
     whose += f"; observed: {claim['observed']}" if claim.get("observed") else ""
     about = f"{words.measure(claim['measure'])}{whose}" + (f". {words.capital(note)}" if note else "")
     numbers = claim["value"], claim["low"], claim["high"], claim["objective"]
-    return KeyFigure(name, result.shown, figure(claim), objective(claim), about, *numbers)
+    return KeyFigure(name, result.shown, figure(claim), objective(claim), about, *numbers, note=note)
 
 
 def key_figures(verdict: Mapping[str, Any]) -> list[KeyFigure]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from pytest_pveha.judge import caveats
 from pytest_pveha.record.journal import Line
@@ -12,6 +12,7 @@ from pytest_pveha.report import coverage, downtime, means, restores, words
 from pytest_pveha.report.statements import FOLDED, statements
 from pytest_pveha.report.summary import Open, Summary, summarise
 from pytest_pveha.report.update import updated_nodes
+from pytest_pveha.report.warnings import main_warnings
 from pytest_pveha.terms import durations, figures
 from pytest_pveha.terms.finding import some
 from pytest_pveha.terms.pasting import shell_word
@@ -23,32 +24,93 @@ _OPEN = 8
 _WARNINGS = 8
 _REPAIRED = 3
 _STEPS = 20
+_TOLD_AS_FAILED = ("dirty", "rejected", "invalid", "inconclusive")
+
+
+class Styled(NamedTuple):
+    """A line, and pytest's name for its colour or weight."""
+
+    text: str
+    style: str = ""
+
+
+def colour(verdict: str) -> str:
+    if verdict in UNCOUNTED:
+        return "light"
+    return {"accepted": "green", "rejected": "red", "dirty": "red"}.get(words.word(verdict), "yellow")
 
 
 def summary_lines(verdict: Mapping[str, Any], environment: Mapping[str, Any] | None = None) -> list[str]:
-    """Return a run on one screen: failures, warnings, gaps, repairs, and last the verdict.
+    """Return the whole ``ending`` as plain text."""
+    return [line.text for line in ending(verdict, environment or {}, brief=False)]
+
+
+def ending(verdict: Mapping[str, Any], environment: Mapping[str, Any], *, brief: bool) -> list[Styled]:
+    """Return a run on one screen: classic tests, failures, production's price, warnings, gaps, and last the verdict.
 
     Args:
         environment: environment.json, for the guests' names and the comparison with an earlier run.
+        brief: tell only the main warnings, and name the others by their codes.
     """
-    short = summarise(verdict, environment or {}, most=_OPEN)
+    short = summarise(verdict, environment, most=_OPEN)
+    lines = [*map(Styled, _heading(verdict, short)), *_classics(short)]
+    if short.failed:
+        lines.append(Styled("failed or not proven, and what to do:", colour(short.verdict)))
+        lines += [Styled(f"  {item}") for item in short.failed]
+    if short.production:
+        lines.append(Styled(f"production: {short.production}"))
+    lines += map(Styled, downtime.lines(verdict))
+    lines += _warnings(short, brief=brief)
+    lines += map(Styled, _remarks(verdict, short))
+    shouted = short.verdict.upper()
+    if short.simulated and "SIMULATED" not in shouted:
+        shouted += " (SIMULATED)"
+    lines.append(Styled(words.joined(f"verdict: {shouted}.", short.reason, short.reservations), colour(short.verdict)))
+    return [Styled(_one_line(text), style) for text, style in lines]
+
+
+def _heading(verdict: Mapping[str, Any], short: Summary) -> Iterator[str]:
+    """Yield which run this is, and what became of the nodes in an update."""
     about = [f"run {short.run}", short.date, short.took, short.ticket and f"change ticket {short.ticket}"]
-    lines = [f"{short.site}{_simulated(verdict)}: {', '.join(part for part in about if part)}"]
+    yield f"{short.site}{_simulated(verdict)}: {', '.join(part for part in about if part)}"
     if short.watched:
-        lines += _update(short)
+        yield from _update(short)
     for row in updated_nodes(words.clean(verdict)):
         versions = f" ({some(row.versions, 8)})" if row.versions else ""
-        lines.append(f"{row.node}: {row.result}{versions}")
-    if short.classics:
-        lines.append(f"classic tests: {'; '.join(f'{one.name} ({one.verdict})' for one in short.classics)}")
-    if short.failed:
-        lines += ["failed or not proven, and what to do:", *(f"  {item}" for item in short.failed)]
+        yield f"{row.node}: {row.result}{versions}"
+
+
+def _classics(short: Summary) -> Iterator[Styled]:
+    """Yield the table of the classic tests that the run has a result for."""
+    if not short.classics:
+        return
+    cells = "{:<26}  {:<13}  {:<20}  {}".format
+    yield Styled("")
+    yield Styled(cells("classic test", "result", "measured", "objective"), "bold")
+    for test in short.classics:
+        yield Styled(cells(test.name, test.verdict, test.figure, test.objective), colour(test.verdict))
+        if test.note and test.verdict not in _TOLD_AS_FAILED:
+            yield Styled(f"  {words.capital(test.note)}")
+    yield Styled("")
+
+
+def _warnings(short: Summary, *, brief: bool) -> Iterator[Styled]:
+    if not short.warnings:
+        return
     room = _WARNINGS + _OPEN - len(short.failed) - len(short.gaps)
-    if short.warnings:
-        lines.append("warnings (they don't change the verdict; `pveha explain CODE` says more):")
-        lines += [f"  [{one.code}] {Open(one.in_short, one.remedy)}" for one in short.warnings[:room]]
-    if more := short.warnings[room:]:
-        lines.append(f"  and in the report: {words.short(', '.join(one.code for one in more))}")
+    chosen = main_warnings(short.warnings) if brief else short.warnings
+    shown = chosen[:room]
+    yield Styled("warnings (they don't change the verdict; `pveha explain CODE` says more):", "yellow")
+    for one in shown:
+        remedy = "" if brief else one.remedy
+        yield Styled(f"  [{one.code}] {Open(one.in_short, remedy)}")
+    if more := [one.code for one in short.warnings if one not in shown]:
+        yield Styled(f"  and in the report: {words.short(', '.join(more))}")
+
+
+def _remarks(verdict: Mapping[str, Any], short: Summary) -> list[str]:
+    """Return what the run didn't cover, and what has changed or was repaired."""
+    lines = []
     if short.gaps:
         lines += ["not covered by this run:", *(f"  {item}" for item in short.gaps)]
     if short.alerts:
@@ -58,17 +120,13 @@ def summary_lines(verdict: Mapping[str, Any], environment: Mapping[str, Any] | N
         lines.append(f"changed guests: {short.changed_guests}")
     if short.changed_levels:
         lines.append(f"levels changed by the inventory: {words.short('; '.join(short.changed_levels), 300)}")
-    lines += downtime.lines(verdict)
     if short.repaired:
         lines.append(f"repaired by the run: {_each_kind(short.repaired)}")
     if theirs := [words.clean(row) for row in (verdict.get("left") or {}).get("by_others") or ()]:
         lines.append(f"changed by others, and left so: {_each_kind(theirs)}")
     if short.since is not None:
         lines += [f"{short.since.sentence}.", *([f"  {short.since.changes}."] if short.since.changes else [])]
-    shouted = short.verdict.upper()
-    if short.simulated and "SIMULATED" not in shouted:
-        shouted += " (SIMULATED)"
-    return _one_line_each([*lines, f"verdict: {shouted}. {short.sentence}"])
+    return lines
 
 
 def _update(short: Summary) -> Iterator[str]:
@@ -83,11 +141,11 @@ def _update(short: Summary) -> Iterator[str]:
 
 def detail_lines(verdict: Mapping[str, Any]) -> list[str]:
     """Return the lines for ``-v``: each test with its figures, the statements, and the coverage."""
-    return _one_line_each(_details(words.clean(verdict)))
+    return [_one_line(line) for line in _details(words.clean(verdict))]
 
 
-def _one_line_each(lines: Iterable[str]) -> list[str]:
-    return [line.replace("\n", " ").rstrip() for line in lines]
+def _one_line(text: str) -> str:
+    return text.replace("\n", " ").rstrip()
 
 
 def by_hand(lines: Iterable[Line], inventory: str) -> list[str]:

@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from pytest_pveha.report import words
+from pytest_pveha.terms.verdicts import GATE
+
+_MAIN = 3
+_SAME_ADVICE = {"stopped_by_policy": "shutdown-policy"}
+"""What a test saw → the readiness check that warned of it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +41,18 @@ def warnings(verdict: Mapping[str, Any], names: Mapping[str, str]) -> list[Warne
         if finding["level"] == "warning":
             by_code.setdefault(finding["code"], []).append((test, finding))
     return [_warned(code, same, names) for code, same in by_code.items()]
+
+
+def main_warnings(warned: Sequence[Warned]) -> list[Warned]:
+    """Return all warnings about what happened in the run, and advice on the configuration until there are three."""
+    happened = [one for one in warned if not all(map(_only_reads, one.tests))]
+    repeated = {_SAME_ADVICE.get(one.code) for one in happened}
+    advice = [one for one in warned if one not in happened and one.code not in repeated]
+    return [*happened, *advice][: max(_MAIN, len(happened))]
+
+
+def _only_reads(test: str) -> bool:
+    return test == GATE or words.is_readiness_check(test)
 
 
 def _rank(finding: Mapping[str, Any]) -> tuple[bool, bool]:

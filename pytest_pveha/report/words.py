@@ -47,6 +47,11 @@ def sentence(text: str) -> str:
     return text if text.endswith(("…", ".")) else f"{text}."
 
 
+def joined(*sentences: str) -> str:
+    """Return those of the sentences that aren't empty as one text."""
+    return " ".join(filter(None, sentences))
+
+
 def worst(claims: Sequence[Mapping[str, Any]]) -> list[tuple[Mapping[str, Any], int]]:
     """Return each measure's worst claim with the number of its claims.
 
@@ -140,6 +145,10 @@ def scenario(test_id: str) -> str:
     file, _, function = test_id.partition("[")[0].rpartition("::")
     name = " ".join(_SPELLED.get(part, part) for part in function.removeprefix("test_").split("_"))
     return f"guest {name}" if file.endswith("guests/test_each_guest.py") else name
+
+
+def is_readiness_check(test_id: str) -> bool:
+    return "readiness/" in test_id.partition("::")[0]
 
 
 def role(test_id: str) -> str:

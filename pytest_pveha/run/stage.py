@@ -255,7 +255,7 @@ class Stage:
             return results
         bench = Bench(self._changes, self._inventory.never_touch, may_go, self._tried())
         name = self._numbered(trial.step(node))
-        self._observer.tell("", f"{name}: {trial.title}")
+        self._observer.tell("", f"{trial.name} trial on {node or 'all nodes'}")
         with self._as_test(TestOpen(name, trial.title, {}, trial.seconds(node), trial=True)):
             try:
                 for result in trial.run(bench, node):
@@ -443,7 +443,7 @@ class Stage:
     def _list_guests(self, without: frozenset[str] = frozenset()) -> None:
         (guests, others, services), site = self._listed, self._site
         own = [
-            replace(guest_of(self._inventory, entry), test_guest=True, content_file=CONTENT_FILE)
+            replace(guest_of(self._inventory, entry, site.cluster), test_guest=True, content_file=CONTENT_FILE)
             for entry in self._inventory.own
         ]
         site.guests = Guests([*own, *(guest for guest in guests if guest.sid not in without)])

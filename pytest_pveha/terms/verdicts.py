@@ -26,3 +26,12 @@ RUN: Final = "run"
 def worst(verdicts: Iterable[str], default: str = "accepted") -> str:
     """Return the worst of the verdicts."""
     return min(verdicts, key=WORST_FIRST.index, default=default)
+
+
+def is_test(entry: str) -> bool:
+    """Return whether this id among a verdict's tests is counted as a test.
+
+    The run's own checks are not, and neither are its trials and moves, such as ``evacuation[pve1]``.
+    """
+    is_step = "::" not in entry and entry.endswith("]")
+    return not is_step and entry not in (GATE, END, ALERTS, COME_BACK)

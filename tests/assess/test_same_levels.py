@@ -21,7 +21,7 @@ def test_every_command_gives_a_finding_the_same_level() -> None:
         assessed = [site.over_ssh().checked.findings, site.by_inventory().checked.findings]
     with whole_run.place() as here:
         inventory = here.inventory(defects=defects)
-        words = [sys.executable, "-m", "pytest_pveha", "check", str(inventory)]
+        words = [sys.executable, "-m", "pytest_pveha", "check", "-v", str(inventory)]
         checked = subprocess.run(words, env=here.environment, capture_output=True, text=True, check=False).stdout
         selected = "-m", "readiness or destructive", "-k", "readiness or (power_loss_of_one_node and other-1)"
         tests = whole_run.run(inventory, here, *selected).verdict["tests"]

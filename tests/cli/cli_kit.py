@@ -83,8 +83,8 @@ class Realish:
         return describe(self.site, **wishes)
 
     def check(self, described: dict[str, Any], place: Path) -> Done:
-        """``pveha check`` of that inventory."""
-        return self.shell.pveha("check", write(described, place / "real.yml"))
+        """``pveha check -v`` of that inventory."""
+        return self.shell.pveha("check", "-v", write(described, place / "real.yml"))
 
     def touched(self) -> list[str]:
         """What was done to the site, by its own record: power commands, deaths, moves of guests."""

@@ -70,5 +70,7 @@ def test_a_level_that_cannot_be_changed_is_refused_with_its_line(code: str, told
         check_levels(with_lines(f"levels:\n  {code}: {{level: warning, reason: why}}"))
 
 
-def test_help_begins_with_the_everyday_commands() -> None:
-    assert re.findall(r"^  (\w+)  ", cli.parser().format_help(), re.M)[:5] == ["assess", "init", "check", "plan", "run"]
+def test_help_has_ten_commands_and_fits_80_columns() -> None:
+    shown = re.findall(r"^  ([a-z]+)  ", cli.parser().format_help(), re.M)
+    assert shown == ["demo", "assess", "init", "check", "plan", "run", "acceptance", "update", "explain", "heal"]
+    assert max(map(len, cli.parser(lists_all=True).format_help().splitlines())) <= 80

@@ -14,7 +14,9 @@ from pytest_pveha.cli import check
 from pytest_pveha.inventory import load, node_digest
 from pytest_pveha.planning.answer import PreflightAnswer
 from pytest_pveha.planning.documents import ask_papers
+from pytest_pveha.readiness.unseen import NO_RIGHT
 from pytest_pveha.run.evidence import declared_key
+from pytest_pveha.terms.refusals import SITE_UNREADABLE
 
 
 def test_the_example_is_accepted_without_connecting(shell: Shell) -> None:
@@ -77,7 +79,7 @@ def test_what_is_no_inventory_is_one_message(shell: Shell, given: str) -> None:
 @pytest.mark.slow
 def test_a_simulated_site_is_started_asked_and_ended(shell: Shell) -> None:
     """Every way in and every readiness check is a line; nothing of the site is left running."""
-    done = shell.pveha("check", SIMULATED)
+    done = shell.pveha("check", "-v", SIMULATED)
     assert done.code == 0, done.out
     assert "READY: all " in done.lines[-1]
     for node in ("pve1", "pve2", "pve3"):
@@ -85,6 +87,24 @@ def test_a_simulated_site_is_started_asked_and_ended(shell: Shell) -> None:
             assert any(line.startswith(f"OK          {way} {node}: ") for line in done.lines)
     assert "There is a live CRM master: master" in done.out
     assert not list(Path(shell.environment["PVEHA_RUNTIME"]).glob("pveha-*/*/site.json"))
+
+
+def test_only_warnings_give_way_to_the_size_of_the_screen(capsys: pytest.CaptureFixture[str]) -> None:
+    fine = [PreflightAnswer("yes", "A", "fine")] * 100
+    warnings = [PreflightAnswer("no", "B", "advice", blocks=False, warns=True)] * 30
+    check.Screen(verbose=False).show([*fine, *warnings])
+    assert capsys.readouterr().out.splitlines() == [*["WARNING     B: advice"] * 20, "WARNING     10 not shown here"]
+    check.Screen(verbose=False).show([*warnings, *[PreflightAnswer("cant_tell", "C", "silent")] * 40])
+    assert capsys.readouterr().out.count("CAN'T TELL  C: silent") == 40
+
+
+def test_it_does_not_advise_running_itself(capsys: pytest.CaptureFixture[str]) -> None:
+    findings = SITE_UNREADABLE(), NO_RIGHT("pools", what="pools", privilege="Pool.Audit")
+    assert all("pveha check" in finding.remedy for finding in findings)
+    check.Screen(verbose=True).show(PreflightAnswer.of("Rights", finding) for finding in findings)
+    said = capsys.readouterr().out
+    assert "pveha check" not in said
+    assert "Grant the token Pool.Audit" in said
 
 
 def test_a_question_without_an_answer_is_neither_ok_nor_a_warning(capsys: pytest.CaptureFixture[str]) -> None:

@@ -18,7 +18,7 @@ def check(shell: Shell, defects: str = "", **backup: str) -> Done:
         text = text.replace("  seed: 1\n", f"  seed: 1\n  backup: {{{keys}}}\n")
     path = shell.place / "site.yml"
     path.write_text(text, encoding="utf-8")
-    return shell.pveha("check", path)
+    return shell.pveha("check", "-v", path)
 
 
 @pytest.mark.slow
@@ -71,7 +71,7 @@ def test_a_backup_that_is_older_than_the_inventory_allows_fails(shell: Shell) ->
     text = DEMO.read_text(encoding="utf-8").replace("defects: []", "defects: [backup-too-old]")
     path = shell.place / "site.yml"
     path.write_text(text.replace("\nbackup:\n", "\nbackup:\n  max_age: 30 h\n"), encoding="utf-8")
-    done = shell.pveha("check", path)
+    done = shell.pveha("check", "-v", path)
     assert done.code == 1, done.out
     assert any("and the limit is 30 h" in line for line in done.starting("NO")), done.out
 

@@ -29,7 +29,7 @@ def commands() -> dict[str, argparse.ArgumentParser]:
 def test_version_and_help(shell: Shell) -> None:
     """Both are quick answers on standard output."""
     assert shell.pveha("--version").out == f"pveha {__version__}\n"
-    text = shell.pveha("--help").out
+    text = shell.pveha("--help-all").out
     assert all(f"  {name} " in text for name in commands())
     assert cli.EXITS in text
 
@@ -82,7 +82,7 @@ def test_an_interrupted_check_ends_the_site_it_started(shell: Shell) -> None:
     """SIGTERM in the middle: the simulated site that was started for the check does not outlive it."""
     from pathlib import Path
 
-    process = shell.begin("check", SIMULATED)
+    process = shell.begin("check", "-v", SIMULATED)
     assert process.stdout is not None
     for line in process.stdout:
         if "API at pve1" in line:

@@ -52,7 +52,7 @@ def test_a_risk_is_a_warning_everywhere(shell: Shell, name: str, limit: str, cod
     findings, fates = assessed(shell, path)
     assert (code, "warning") in findings
     assert ({level for _, level in findings}, {*fates.values()}) == ({"warning"}, {"restarts"})
-    for asked in (shell.pveha("check", path), shell.pveha("plan", path, *POWER_LOSS)):
+    for asked in (shell.pveha("check", "-v", path), shell.pveha("plan", path, *POWER_LOSS)):
         assert (asked.code, words in asked.out) == (0, True), asked.out
     done = shell.pveha("run", path, *POWER_LOSS)
     gate, test = (one for one in verdict(shell)["tests"] if one["verdict"] != "not applicable")

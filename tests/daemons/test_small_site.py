@@ -297,7 +297,7 @@ def type_there(trio: Cluster, tmp_path: Path) -> Callable[..., Typed]:
 
 def test_check_tells_what_answers(trio: Cluster, type_there: Callable[..., Typed]) -> None:
     """`pveha check` sees every node by SSH and every BMC as that node's own, and does not pass for want of an API."""
-    said = type_there("pytest_pveha", "check", str(trio.file))
+    said = type_there("pytest_pveha", "check", "-v", str(trio.file))
     assert said.code not in (0, 1, 2), said.out
     for name in trio.machines:
         assert f"SSH to {name}: logged in, boot id " in said.out, said.out

@@ -15,7 +15,7 @@ def test_outage(victim, nodes, faults, run):
     """A node is without power while somebody works in another checkout."""
     run.watch(nodes)
     with faults.power_cut(victim):
-        words = [sys.executable, "-m", "pytest_pveha", "check", os.environ["OTHER"]]
+        words = [sys.executable, "-m", "pytest_pveha", "check", "-v", os.environ["OTHER"]]
         done = subprocess.run(words, capture_output=True, text=True)
         assert done.returncode == 0, done.stdout + done.stderr
         assert "Earlier runs: no fault is left unhealed" in done.stdout

@@ -43,7 +43,7 @@ def extended(bench: Bench) -> Bench:
 def test_a_check_in_a_file_of_its_own_is_asked_everywhere(extended: Bench) -> None:
     """The gate, `pveha check`, the plan and the readiness suite ask it; one that doesn't block only the suite asks."""
     done = subprocess.run(
-        [sys.executable, "-m", "pytest_pveha", "check", "sim.yml"],
+        [sys.executable, "-m", "pytest_pveha", "check", "-v", "sim.yml"],
         cwd=extended.project,
         env=extended.env,
         capture_output=True,

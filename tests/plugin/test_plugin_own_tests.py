@@ -93,3 +93,27 @@ def test_testinfra_is_loaded_for_those_who_use_it(bench: Bench) -> None:
         (bench.project / "conftest.py").write_text(LOADED)
         result = bench.pytest("--inventory", "sim.yml", "-m", "readiness", cold=True)
         assert f"LOADED {wants}" in result.out, result.text
+
+
+ASSERTING = """
+@pytest.mark.destructive(breaks=("power-cut",))
+@pytest.mark.roles("other")
+def test_after(victim, guests, residents, faults, run):
+    with faults.power_cut(victim):
+        run.expect(ha.fenced(victim))
+        run.expect(ha.answering(residents))
+        assert guests["vm:101"].is_running
+
+
+@pytest.mark.destructive(breaks=("power-cut",))
+def test_without_fault(guests):
+    assert guests["vm:101"].is_running
+"""
+
+
+@pytest.mark.slow
+def test_an_assert_after_a_fault_is_a_claim(bench: Bench) -> None:
+    bench.suite(ASSERTING)
+    result = bench.armed("-m", "destructive")
+    assert result.test("test_after")["verdict"] == "accepted", result.text
+    assert result.test("test_without_fault")["verdict"] == "not proven", result.text

@@ -394,9 +394,10 @@ def test_without_a_key_it_says_so_loudly(mixed: tuple[Bench, Result]) -> None:
 
 @pytest.mark.slow
 def test_reports_nobody_asked_for_are_in_the_run_folder(mixed: tuple[Bench, Result]) -> None:
-    """pytest.html and junit.xml are written straight there, self-contained, and told of there."""
+    """pytest.html and junit.xml are written straight there, self-contained, and without a line on the terminal."""
     bench, result = mixed
-    assert f"generated xml file: {result.folder / 'junit.xml'}" in result.out.replace("\n", "")
+    assert "<testsuite" in (result.folder / "junit.xml").read_text()
+    assert "junit.xml" not in result.out
     assert "<style" in (result.folder / "pytest.html").read_text()
     assert 'href="report.html"' in (result.folder / "pytest.html").read_text()
     assert not (result.folder / "assets").exists()
@@ -466,7 +467,9 @@ def test_what_to_type_by_hand_is_printed_in_red(dirty: tuple[Bench, Result]) -> 
     def line(text: str, *, red: bool = False, bold: bool = False) -> None:
         printed.append((text, red))
 
-    progress = SimpleNamespace(section=lambda heading: None, line=line, verbose=False)
+    progress = SimpleNamespace(
+        section=lambda heading: None, line=line, prose=lambda *said: None, path=lambda path: path, verbose=False
+    )
     declared = SimpleNamespace(path="sim.yml", updating=False, model=SimpleNamespace(guests=()))
     asked = SimpleNamespace(selected=(), draw=None)
     run = SimpleNamespace(folder=result.folder, declared=declared, asked=asked)

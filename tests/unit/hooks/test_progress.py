@@ -195,3 +195,23 @@ def test_what_is_broken_follows_the_journal() -> None:
     assert broken.now(lines) == "power cut (pve1)"
     lines.append(line("fault.close", outcome="healed"))
     assert broken.now(lines) == ""
+
+
+def test_readiness_tests_that_pass_share_a_line() -> None:
+    """One that fails keeps its title."""
+    screen = Screen(isatty=False)
+    shown = progress(screen)
+    for title, verdict in (("Votes", "accepted"), ("Clocks", "rejected"), ("Bonds", "accepted")):
+        shown.begin(0, 0, title, only_looks=True)
+        shown.result(judged(verdict))
+    shown.end()
+    assert screen.lines == ["test 2 of 2: Clocks", "accepted  2 readiness tests"]
+
+
+def test_only_a_terminal_gets_lines_broken_and_never_inside_a_command() -> None:
+    text = f"{'word ' * 18}check: pveha verify reports/latest"
+    terminal, log = Screen(isatty=True), Screen(isatty=False)
+    progress(terminal).prose(text)
+    progress(log).prose(text)
+    assert terminal.lines == [f"{'word ' * 18}check:", "  pveha verify reports/latest"]
+    assert log.lines == [text]

@@ -13,7 +13,8 @@ import report_samples as samples
 
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.report import junit, words
-from pytest_pveha.report.terminal import by_hand, detail_lines, summary_lines
+from pytest_pveha.report.terminal import by_hand, detail_lines, ending, summary_lines
+from pytest_pveha.report.warnings import Warned, main_warnings
 from pytest_pveha.terms import durations, figures, left_out
 from tests.unit.hooks.test_progress import Screen
 
@@ -222,3 +223,22 @@ def test_what_was_not_left_as_found_is_shown() -> None:
 
 def test_a_path_with_spaces_can_be_pasted() -> None:
     assert shlex.split(by_hand([], "HA test/site.yml")[-1])[-2:] == ["--inventory", "HA test/site.yml"]
+
+
+def test_advice_never_displaces_a_warning_about_what_happened() -> None:
+    advice = [Warned(f"advice-{number}", ("",), "", ("gate",)) for number in range(5)]
+    harm = [Warned(f"harm-{number}", ("",), "", ("gate", "return[pve1]")) for number in range(4)]
+    assert main_warnings([*advice, harm[0]]) == [harm[0], *advice[:2]]
+    assert main_warnings([*advice, *harm]) == harm
+
+
+def test_a_step_is_not_counted_as_a_test_but_its_failure_is_told() -> None:
+    verdict, _, environment = samples.run()
+    verdict["tests"][2]["id"] = "evacuation[pve1]"
+    text, style = ending(verdict, environment, brief=True)[-1]
+    assert "The only test met" in text
+    assert style == "green"
+    verdict["verdict"] = "rejected"
+    verdict["tests"][2] |= samples.ended(samples.found("vm:105 is lost", remedy="find it"))
+    last = ending(verdict, environment, brief=True)[-1]
+    assert last == ("verdict: REJECTED (SIMULATED). A step before or after a test failed: mail is lost.", "red")

@@ -1,0 +1,25 @@
+"""Break long lines between words, for a terminal. Logs keep whole lines, so that people can search them."""
+
+from __future__ import annotations
+
+import re
+import textwrap
+from typing import Final
+
+_UNBROKEN: Final = re.compile(r"`[^`]*`|(?<=: )pveha .*|\(at most [^)]*\)|\d (h|min|s)\b( \d+ (min|s)\b)?")
+"""Commands, objectives and durations."""
+_KEPT_BLANK: Final = "\0"
+"""Stands for a blank inside of those. No printable text contains it."""
+
+
+def wrapped(text: str, width: int, indent: int | None = None) -> list[str]:
+    """Return the rows of a printable line. Paths and commands stay whole, because people paste them.
+
+    Args:
+        indent: of all rows but the first; by default two more than the text's own.
+    """
+    if indent is None:
+        indent = len(text) - len(text.lstrip()) + 2
+    joined = _UNBROKEN.sub(lambda found: found[0].replace(" ", _KEPT_BLANK), text)
+    rows = textwrap.wrap(joined, width, subsequent_indent=" " * indent, break_long_words=False, break_on_hyphens=False)
+    return [row.replace(_KEPT_BLANK, " ") for row in rows] or [""]

@@ -1,0 +1,51 @@
+"""What a newcomer writes first works, and proves no more than it shows."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from pytest_pveha.errors import SiteError, UsageError
+from pytest_pveha.handles.guest import Guest, Guests
+from pytest_pveha.hooks.asserts import assert_counts
+from pytest_pveha.hooks.pinned_tests import only_restores
+
+
+def stub(**attributes: object) -> Any:
+    return SimpleNamespace(**attributes)
+
+
+def test_a_guest_is_found_by_its_id() -> None:
+    guests = Guests(Guest(sid, "", None, ()) for sid in ("vm:100", "ct:101"))
+    assert guests["ct:101"] is guests[1]
+    assert "vm:100" in guests
+    with pytest.raises(UsageError, match="vm:100, ct:101"):
+        guests["vm:7"]
+
+
+@pytest.mark.parametrize("status", ["running", "stopped", "paused"])
+def test_only_its_own_node_tells_whether_a_guest_runs(status: str) -> None:
+    listed = {"vm:100": stub(node="pve1", status="running")}
+    cluster = stub(guests=lambda: listed, guest_status=lambda sid, node: status)
+    assert Guest("vm:100", "", None, (), cluster=cluster).is_running == (status == "running")
+    with pytest.raises(SiteError):
+        _ = Guest("vm:7", "", None, (), cluster=cluster).is_running
+
+
+def test_an_assert_of_a_destructive_test_counts_only_after_its_own_fault() -> None:
+    test = stub(id="mine", only_looks=False, event=None)
+    journal = [stub(kind="fault.inject", test="earlier"), stub(kind="fault.plan", test="mine")]
+    assert not assert_counts(test, journal)
+    assert assert_counts(test, [*journal, stub(kind="fault.inject", test="mine")])
+
+
+def test_only_restores_of_production_do_without_test_guests() -> None:
+    def breaking(guest: str, *families: str) -> Any:
+        return stub(declared=stub(families=families), params={"guest": guest})
+
+    restore, ours = breaking("vm:100", "restore"), {"vm:9100"}
+    assert only_restores([restore, stub(declared=None, params={})], ours)
+    for other in (breaking("vm:9100", "restore"), breaking("vm:100", "restore", "power"), breaking("vm:100")):
+        assert not only_restores([restore, other], ours)
