@@ -316,7 +316,7 @@ def _write(path: Path, description: Description, site: _Site) -> None:
         say(f"not read: {'.'.join(where)}: {why}")
     say(f"written: {path} ({len(draft.get('nodes'))} nodes, {tested} HA guests)")
     say(f"         {record_of(path)}, for `pveha init --update` and `pveha simulate`")
-    words = re.findall(r"# (guess|confirm|missing|not read): ", text.partition("\n\n")[2])
+    words = re.findall(r"# (guess|confirm|missing|not read): ", text)
     say(f"marked:  {', '.join(f'{count} times `{word}:`' for word, count in Counter(words).items())}")
     say(f"next:    pveha check {shell_word(path)}")
 

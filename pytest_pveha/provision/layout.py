@@ -86,7 +86,7 @@ def _lay_out(site: Site, block: OwnGuests, homes: Sequence[str], *, updating: bo
     versions, disks = site.versions(), _disks(site)
     peers = {home: {node: states[node] for node in states if not one_way(versions, home, node)} for home in homes}
     if updating:
-        peers = dict.fromkeys(homes, {**states})
+        peers = {home: dict(states) for home in homes}
     if template:  # its clones migrate from its node
         peers = {home: {} if one_way(versions, template.node, home) else peers[home] for home in homes}
     usable = {home: _usable(site, peers[home], template) for home in homes}
