@@ -458,6 +458,8 @@ class Preview:
         asks = first_loss_notice(
             self._inventory, asked.history, [one for one in running if _finds_its_scene(one, scene)]
         )
+        if standing and self._inventory.model.consent is None:  # the proposed consent lets the run go on
+            asks = None
         lines = plan_lines(
             document,
             refused,

@@ -131,6 +131,7 @@ def described(somebody: Somebody, name: str, *words: str) -> tuple[Done, Path]:
         "init", f"https://{INSIDE}", *somebody.access, "--no-questions", "--output", name, *words
     )
     assert done.code == 0, done.out + done.err
+    assert "times `guess:`" in done.out
     return done, somebody.shell.place / name
 
 

@@ -173,7 +173,7 @@ def test_changed_guests_are_lines_in_the_next_report(here: Place) -> None:
 @pytest.mark.slow
 def test_a_node_above_the_price_is_passed_over_and_named(here: Place) -> None:
     guests = [TAGGED, {"id": "vm:101", "node": "pve1"}]
-    inventory = by_rules(here, guests, max_downtime="30 s")
+    inventory = by_rules(here, guests, max_downtime="30 s", targets="all")
 
     done = whole_run.ended(inventory, here, "--pveha-scope=all", suites=POWER_LOSS)
 
