@@ -117,7 +117,7 @@ class Guests(tuple[Guest, ...]):
     def __getitem__(self, key: str | SupportsIndex | slice) -> Guest | tuple[Guest, ...]:
         if not isinstance(key, str):
             return super().__getitem__(key)
-        if key not in self:
+        if key not in self.sids:
             raise UsageError(f"{key} is not among these guests: {', '.join(self.sids) or 'none'}")
         return self[self.sids.index(key)]
 

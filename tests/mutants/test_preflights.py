@@ -526,6 +526,7 @@ ELSEWHERE = {
     "permission.py: this fault takes the quorum away": f"{ARMING}::test_a_fault_about_quorum_needs_a_word_of_its_own",
     "permission.py: this fault takes more than one node away": "tests/unit/run/test_permission.py"
     "::test_a_fault_of_a_whole_room_needs_a_word_of_its_own",
+    "ceph.py: somebody has just set noout": "tests/update/test_update_faults.py::test_a_flag_set_meanwhile_is_not_ours",
     "update.py:preflight": "tests/update/test_update_safeguards.py::test_no_update_begins_while_dpkg_runs",
     "run.py: the campaign has ended before": "tests/plugin/test_plugin_stops.py"
     "::test_a_request_to_stop_heals_and_ends_the_campaign",

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_pveha.errors import Interrupted, StopAsked
+from pytest_pveha.errors import Interrupted, PreflightRefused, StopAsked
 from pytest_pveha.faults.ceph import OsdNooutSet
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.faults.safety.session import HEAL_PATIENCE, Session
@@ -42,6 +42,14 @@ def test_noout_covers_only_the_nodes_osds_and_a_colleagues_flag_stays(by_a_node)
     else:
         fault.heal(observer)
     assert (flagged(), fault.healed(observer).verdict) == ({2}, "yes")
+
+
+def test_a_flag_set_meanwhile_is_not_ours():
+    played = Played(ceph={})
+    fault = OsdNooutSet.of(played.observer, NODE)
+    shell(played.gate, "ceph osd add-noout 2")
+    with pytest.raises(PreflightRefused, match="has just set noout"):
+        fault.preflight(played.observer)
 
 
 @pytest.mark.parametrize(
