@@ -22,7 +22,6 @@ from pytest_pveha.history.runs import Tell
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge import classic
 from pytest_pveha.judge.caveats import caveat
-from pytest_pveha.judge.requirements import is_named
 from pytest_pveha.overview.due import State, differences
 from pytest_pveha.overview.site import DeclaredSite
 from pytest_pveha.report import words
@@ -145,8 +144,7 @@ def _classics(tests: Standing, fresh: Sequence[Result], stale: Mapping[Result, s
         elif sources:
             note = tests.counted[sources[0]] or _row(sources[0])["reason"] or note
         else:
-            reasons = (why for name, why in tests.never.items() if is_named(taken.classic.tests[0], name))
-            note = note or next(reasons, "")
+            note = note or tests.why_never(taken.classic.tests[0])
         decisive = (measured if taken.verdict == "accepted" else []) or sources
         rows.append(
             {

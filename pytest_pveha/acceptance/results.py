@@ -14,6 +14,7 @@ from pytest_pveha.history import plain
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.outages import TIMES_AWAY
 from pytest_pveha.judge.records import dicts, mapping, text
+from pytest_pveha.judge.requirements import is_named
 from pytest_pveha.report.words import role
 from pytest_pveha.selection.waivers import PACKAGE, waives
 from pytest_pveha.terms.left_out import RULED_OUT, UNPROVABLE
@@ -74,6 +75,14 @@ class Standing:
     """Test without any result → why it didn't run."""
     removed: list[Result] = field(default_factory=list)
     """Unclear results of own tests that no longer exist."""
+    selected: set[str] = field(default_factory=set)
+    """The tests that a run has set out to do."""
+
+    def why_never(self, path: str) -> str:
+        """Return why that test has no result: what stopped it if a run selected it, or else why none did."""
+        names = [name for name in self.never if is_named(path, name)]
+        stopped = [name for name in names if name in self.selected]
+        return next((self.never[name] for name in stopped or names), "")
 
 
 def same_id(test: str) -> str:
@@ -96,7 +105,7 @@ def standing(runs: Sequence[Source], inventory: InventoryFile, today: date) -> S
     present = {*inventory.model.nodes, *(guest.id for guest in inventory.model.guests)}
     gone = {name for run in runs for name in (*run.nodes, *run.production)} - present
     waivers = [waiver for waiver in inventory.model.waivers if today <= waiver.expires]
-    found = Standing()
+    found = Standing(selected={same_id(test["id"]) for run in runs for test in dicts(run.verdict.get("tests"))})
     for name in sorted({*results, *excused, *absent}):
         own, why = results.get(name, []), ""
         if waiver := next((one for one in waivers if waives(one, name)), None):

@@ -94,8 +94,12 @@ def lines(page: Document) -> Iterator[str]:
         for first, *cells in table.rows[:_MOST_ROWS]:
             yield f"  {first}"
             told = zip(list(table.columns)[1:], cells, strict=True)
-            yield from (f"      {column.lower():<14} {'; '.join(cell.splitlines())}" for column, cell in told if cell)
+            yield from (f"      {column.lower():<14} {_in_one_line(cell)}" for column, cell in told if cell)
         if len(table.rows) > _MOST_ROWS:
             yield f"  and {len(table.rows) - _MOST_ROWS} more"
     yield from ("", "Before you sign", *(f"  {note}" for note in page.notes))
     yield from ("", f"verdict: {page.verdict.upper()}. {page.lead}")
+
+
+def _in_one_line(cell: str) -> str:
+    return cell.replace(".\n", ". ").replace("\n", "; ")

@@ -317,8 +317,9 @@ def _causes(tests: Iterable[Mapping[str, Any]], verdict: str, names: Mapping[str
     """Return why tests have that verdict, most frequent first. Causes that differ only in figures are one."""
     groups: dict[tuple[str, str], list[tuple[Mapping[str, Any], Mapping[str, Any]]]] = {}
     for test in tests:
-        if test["verdict"] == verdict and test["id"] != GATE and (finding := words.cause(test)):
-            groups.setdefault(words.alike(finding), []).append((test, finding))
+        if test["verdict"] == verdict and test["id"] != GATE:
+            for finding in words.causes(test):
+                groups.setdefault(words.alike(finding), []).append((test, finding))
     causes = []
     for group in groups.values():
         shown = _worst([found for test, first in group for found in test["findings"] if _same(found, first)])
@@ -326,7 +327,7 @@ def _causes(tests: Iterable[Mapping[str, Any]], verdict: str, names: Mapping[str
             found["subject"]
             for test, _ in group
             for found in test["findings"]
-            if found["code"] == shown["code"] or _same(found, shown)
+            if words.topic(found) == words.topic(shown) or _same(found, shown)
         }
         others = sorted(subjects - {shown["subject"], ""})
         text = words.short(words.named(words.told(shown), names, with_ids=False), 240)

@@ -24,7 +24,7 @@ _OPEN = 8
 _WARNINGS = 8
 _REPAIRED = 3
 _STEPS = 20
-_TOLD_AS_FAILED = ("dirty", "rejected", "invalid", "inconclusive")
+_TOLD_AS_FAILED = ("dirty", "rejected", "invalid", "inconclusive", "not proven")
 
 
 class Styled(NamedTuple):

@@ -128,10 +128,29 @@ def cause(test: Mapping[str, Any]) -> Mapping[str, Any] | None:
     return next((finding for finding in counting if finding["verdict"] == test["verdict"]), None)
 
 
+def causes(test: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    """Return the test's cause. A trial has one for each network or kind of hardware that failed."""
+    first = cause(test)
+    if first is None:
+        return []
+    by_topic = {topic(first): first}
+    for finding in test["findings"]:
+        if "tried" in finding["fields"] and finding["level"] == first["level"]:
+            by_topic.setdefault(topic(finding), finding)
+    return list(by_topic.values())
+
+
+def topic(finding: Mapping[str, Any]) -> tuple[str, str]:
+    """Return the finding's code, and what was tried if it is a trial's."""
+    return finding["code"], str(finding["fields"].get("tried", ""))
+
+
 def alike(finding: Mapping[str, Any]) -> tuple[str, str]:
     """Return a key that findings share if they differ only in figures, or have one measure or slow phase."""
     if phase := finding["fields"].get("slow_phase"):
         return "slow_phase", str(phase)
+    if "tried" in finding["fields"]:  # VLANs differ only in their numbers
+        return topic(finding)
     return finding["code"], "" if "measure" in finding["fields"] else without_numbers(told(finding))
 
 

@@ -405,7 +405,7 @@ class Run:
         if not self._listed:  # at once, so that a killed run is known too
             self._list()
         if self._over:
-            raise refusal(RUN_ENDED, f"the campaign has ended before this test: {self._over}")
+            raise refusal(RUN_ENDED, f"the run has ended before this test: {self._over}")
         if (why := self.stop_asked()) is not None:
             raise StopAsked(f"stopped: {why}; nothing more is broken")
         if self.dirty:

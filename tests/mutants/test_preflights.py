@@ -528,7 +528,7 @@ ELSEWHERE = {
     "::test_a_fault_of_a_whole_room_needs_a_word_of_its_own",
     "ceph.py: somebody has just set noout": "tests/update/test_update_faults.py::test_a_flag_set_meanwhile_is_not_ours",
     "update.py:preflight": "tests/update/test_update_safeguards.py::test_no_update_begins_while_dpkg_runs",
-    "run.py: the campaign has ended before": "tests/plugin/test_plugin_stops.py"
+    "run.py: the run has ended before": "tests/plugin/test_plugin_stops.py"
     "::test_a_request_to_stop_heals_and_ends_the_campaign",
     "run.py: an earlier test left the site dirty": f"{DOOR}::test_after_one_that_left_something_none_begins",
     "cluster_hold.py: its nodes remember run": f"{DOOR}::test_after_one_that_left_something_none_begins",

@@ -145,7 +145,7 @@ def test_a_request_to_stop_heals_and_ends_the_campaign(bench: Bench) -> None:
     )
     assert f"The run did not finish: {why}" in result.out
     assert f"not proven: {why}" in (result.folder / "junit.xml").read_text()
-    assert "the campaign has ended before this test" in result.test("test_later")["reason"]
+    assert "the run has ended before this test" in result.test("test_later")["reason"]
     assert "Traceback" not in result.text
     healed(bench, result)
 

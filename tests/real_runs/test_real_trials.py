@@ -1,12 +1,25 @@
-"""Two runs of the unattended job on Proxmox VE 9.2.11 with Ceph 18.2.7."""
+"""Runs of the unattended job on Proxmox VE 9.2.11 with Ceph 18.2.7."""
 
 from test_real_ceph import HERE, journal, verdict
 
 from pytest_pveha.judge.records import gather
 from pytest_pveha.provision.batches import State
+from pytest_pveha.report.summary import summarise
 
 FIRST, SECOND = "af559a81", "b4701aa1"
 """No VM with q35 could migrate on that site. The second run had none, and was stopped after its tests of Ceph."""
+DEFECTS = "c14e1f6b"
+"""Another site. pve1's trunk had an MTU of 1200, pve2's OVMF file was zeroed, and pve3's uplink dropped VLAN 30."""
+
+
+def test_three_defects_are_each_named_before_production_moves() -> None:
+    vlan, mtu, firmware, *_ = map(str, summarise(verdict(DEFECTS), {}, most=8).failed)
+    assert "VLAN 30 doesn't work on pve3" in vlan
+    assert "(also" not in vlan
+    assert "small frames pass between pve1 and pve2, pve3, but none at the MTU of 1500" in mtu
+    assert "OVMF" in firmware
+    assert "doesn't boot on pve2" in firmware
+    assert not any(line.kind == "change" and line.data.get("type") == "Moved" for line in journal(DEFECTS))
 
 
 def test_only_the_hardware_that_cant_migrate_fails_and_production_stays() -> None:

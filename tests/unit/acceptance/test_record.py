@@ -12,7 +12,7 @@ import pytest
 from journal_builder import Entry
 
 from pytest_pveha.acceptance.document import TEST_GUESTS, document
-from pytest_pveha.acceptance.results import Result
+from pytest_pveha.acceptance.results import Result, Standing
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Code
 from tests.unit.acceptance.conftest import OTHERS, POWER, Lab
@@ -235,3 +235,10 @@ def test_each_incident_is_listed_once(lab: Lab) -> None:
     listed = [(row["folder"], row["during_run"]) for row in record["incidents"]]
     assert listed == [("incidents/2", None), ("incidents/1", "r1")]
     assert [row["name"] for row in record["unusable"]] == ["incidents/3"]
+
+
+def test_a_classic_test_without_a_result_says_what_stopped_it() -> None:
+    path = "nodes/test_failback.py::test_failback"
+    never = {f"suites/{path}[crm-master]": "preset quick", f"suites/{path}[other-1]": "a trial failed"}
+    assert Standing(never=never).why_never(path) == "preset quick"
+    assert Standing(never=never, selected={f"suites/{path}[other-1]"}).why_never(path) == "a trial failed"
