@@ -116,6 +116,7 @@ def _pytest(options: argparse.Namespace, continued: Path | None) -> list[str]:
 
     words = [
         *pytest_command((), own_tests=False),
+        "--no-header",
         *(str(SUITES / test) for test in TESTS),
         f"--pveha-inventory={options.inventory.absolute()}",
         f"--pveha-update={continued or ''}",

@@ -61,7 +61,12 @@ def test_a_bad_update_stops_at_its_first_node_and_continues_after_the_repair(sho
 def test_the_node_can_still_be_released_if_the_continuation_never_began(shop):
     assert shop.type("update", "--", "false", "{node}") == 1, shop.output
     assert shop.type("update", "--continue", "--plan") == 0, shop.output
-    assert shop.type("update", "--continue", "--signing-key=missing", "--", *TOUCH) == 4, shop.output
+    file = shop.here.folder / "site.yml"
+    inventory = file.read_text()
+    file.write_text(json.dumps(json.loads(inventory) | {"evidence": {"signing_key": "file:missing", "signer": "ops"}}))
+    assert shop.type("update", "--continue", "--", *TOUCH) == 4, shop.output
+    assert "the evidence can't be signed" in shop.output
+    file.write_text(inventory)
     assert shop.type("heal", "--release") == 0, shop.output
     assert shop.places == HOMES
 
