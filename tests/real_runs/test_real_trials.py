@@ -39,3 +39,10 @@ def test_changed_guests_stop_no_run_and_a_rebuild_is_seen() -> None:
     accepted = {test["id"].rpartition("::")[2] for test in judged["tests"] if test["verdict"] == "accepted"}
     assert accepted >= {"hardware_trial[all]", "network_trial[all]", "test_rebuild_starts[other-1]"}
     assert (len(judged["guest_changes"]), judged["left"]["differences"]) == (3, [])
+
+
+def test_all_trials_pass_after_the_repair() -> None:
+    """This run is inconclusive: its nodes couldn't reach the BMCs, and were too busy to time the loss of quorum."""
+    trials = gather(journal("101ee867")).trials
+    assert {one.what for one in trials} == {"network", "hardware", "migration", "backup"}
+    assert {one.outcome for one in trials} == {"passed"}

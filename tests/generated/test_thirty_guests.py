@@ -1,0 +1,46 @@
+"""How long the quick preset takes on an ordinary site."""
+
+import pytest
+import whole_run
+from healthy_site import HARDWARE
+
+from pytest_pveha.clock import SECOND
+from pytest_pveha.record.journal import read
+from tests.mutants.test_regressions import play
+from tests.spared_site import SPARE, crashes
+
+NODES = ("pve1", "pve2", "pve3")
+
+
+def guest(number):
+    """Return a guest in one of four VLANs. Every fifth is a container, and VMs have all kinds of hardware."""
+    common = {"node": NODES[number % 3], "storage": "vms", "memory": "8 GiB", "vlan": 10 + number % 4}
+    if number % 5 == 0:
+        return {"id": f"ct:{number}", **common}
+    settings = {key: value.format(f"vms:vm-{number}") for key, value in HARDWARE[number % len(HARDWARE)].items()}
+    return {"id": f"vm:{number}", "settings": settings, **common}
+
+
+@pytest.mark.proof
+@pytest.mark.parametrize(("storage", "links", "minutes"), [("rbd", 2, 45), ("nfs", 1, 48)])
+def test_three_nodes_with_thirty_guests(storage, links, minutes):
+    """The aim is 45 minutes. A site with one corosync link misses it, because its guests move one at a time."""
+    hardware = {"node_memory": "256 GiB", "link_speed": 10_000, "links": links, "storages": {"vms": {"type": storage}}}
+    site = SPARE | {
+        "site": {"name": "thirty", "probes_per_second": 3},
+        "cluster": {"name": "thirty"},
+        "nodes": {node: {} for node in NODES},
+        "find_guests": {"tier": "gold"},
+        "backup": {"storage": "pbs1", "restore": {"ids": [9000, 9009], "storage": "local-lvm"}},
+        "objectives": {"tiers": {"gold": {"rto": "6 min"}}, "restore_rto": "15 min"},
+        "simulator": hardware | {"guests": [guest(number) for number in range(101, 131)]},
+    }
+    if storage == "rbd":
+        site["ceph"] = {}
+    with whole_run.place() as here:
+        done = play(here, site, "--preset", "quick")
+        print(done.output)
+        assert done.returncode == 0
+        assert not crashes(here.truth)
+        first, *_, last = read(here.latest / "journal.jsonl")
+    assert (last.mono - first.mono) / SECOND <= minutes * 60
