@@ -258,6 +258,7 @@ def _sentence(verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]], na
         return f"Nothing was broken, because the site {ready}{_why([text for text, _ in _unready(verdict)])}"
     whole = next((item["reason"] for item in verdict["not_proven"] if item["id"] == RUN), "")
     if word == "not proven" and whole:
+        ran = [test for test in ran if test["verdict"] != "not proven"]  # a stop refuses all later tests
         ended = f"; {len(ran)} of {_tests(sum(is_test(test['id']) for test in tests))} had ended by then"
         return f"{whole[:1].upper()}{whole[1:]}{ended if ran else ''}"
     concerned = [test["id"] for test in tests if test["verdict"] == word and test["id"] not in _WITH_OWN_SENTENCE]

@@ -65,7 +65,10 @@ def planned(site: Site, here: Place, preset: str) -> Plan:
         done = _typed(here, "init", "init", *_access(running), "--no-questions", "--output", REAL)
         assert done.returncode == 0, f"init: {done.output}"
         _complete(site, here)
-        asked = _typed(here, "consent", "plan", REAL, "--consent", "--site-reset", *_selection(site, preset))
+        asking = ("plan", REAL, "--consent", "--site-reset", *_selection(site, preset))
+        asked = _typed(here, "consent", *asking)
+        if re.search(r"REFUSED: \S+ can't be emptied", asked.out):  # every node has a guest that can't leave
+            asked = _typed(here, "consent", *asking, "--shutdowns")
         if "\nconsent:\n" in asked.out:
             real.write_text(f"{real.read_text()}\n{_signed(asked.out)}\n")
         done = _typed(here, "plan", "plan", REAL, "--json", "plan.json", *_selection(site, preset))

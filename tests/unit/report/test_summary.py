@@ -162,6 +162,9 @@ def test_an_interrupted_run_says_so() -> None:
     verdict["tests"][2] |= {**samples.ended(NOT_RUN(why="the run was interrupted")), "claims": []}
     verdict["not_proven"].append(samples.unproven("run", UNFINISHED(why="SIGINT")))
     assert summary(verdict).sentence.endswith(": SIGINT; 1 of 2 tests had ended by then.")
+    verdict["tests"].append({**verdict["tests"][1], "id": "suites/test_a.py::test_refused", "verdict": "not proven"})
+    assert summary(verdict).sentence.endswith("1 of 3 tests had ended by then.")
+    verdict["tests"].pop()
 
 
 def test_a_dirty_run_tells_first_what_to_heal() -> None:
