@@ -310,7 +310,7 @@ def test_accepted_host_keys_need_no_second_look(somebody: Somebody, tmp_path: Pa
     (tmp_path / ".ssh" / "known_hosts").write_text("".join(lines[1:]))
     shell = Shell(somebody.shell.place, {**somebody.shell.environment, "HOME": str(tmp_path)})
     _, path = described(Somebody(somebody.site, shell), "known.yml")
-    assert path.read_text().partition("\n\n")[2].count("# confirm:") == 1
+    assert path.read_text().count("# confirm:") == 1
     assert sshsig.owner(path.with_suffix(".signing-key")) == load(path).model.evidence.signer
 
 
@@ -339,7 +339,7 @@ def test_somebody_answers(somebody: Somebody) -> None:
     assert "pveum user token add pveha@pve run --privsep 0" in done.stdout
     assert "pveum user token add pveha@pve run --privsep 1 --expire " in done.stdout
     text = (shell.place / "asked.yml").read_text()
-    assert "confirm:" not in text.partition("\n\n")[2]
+    assert "confirm:" not in text
     assert answers[0] not in text
     assert "token_secret: file:10.99.0.11.api-token" in text
     assert (shell.place / "10.99.0.11.api-token").stat().st_mode & 0o777 == 0o600

@@ -80,7 +80,7 @@ def test_check_plan_readiness_and_the_quick_preset(name: str, tmp_path: Path) ->
         checked = shell.pveha("check", REAL)
         assert checked.code == bool(stated.unready), checked.out
 
-        ready = shell.pveha("run", REAL, "-m", "readiness")
+        ready = shell.pveha("run", REAL, "-m", "readiness", "-v")
         assert ready.code == bool(stated.unready), ready.out
         found = [finding for test in verdict(shell)["tests"] for finding in test["findings"]]
         assert {finding["code"] for finding in found if finding["level"] == "warning"} >= set(stated.warns)
