@@ -22,8 +22,8 @@ def guest(number):
 
 
 @pytest.mark.proof
-@pytest.mark.parametrize(("storage", "links", "minutes"), [("rbd", 2, 45), ("nfs", 1, 48)])
-def test_three_nodes_with_thirty_guests(storage, links, minutes):
+@pytest.mark.parametrize(("storage", "links"), [("rbd", 2), ("nfs", 1)])
+def test_three_nodes_with_thirty_guests(storage, links):
     """The aim is 45 minutes. A site with one corosync link misses it, because its guests move one at a time."""
     hardware = {"node_memory": "256 GiB", "link_speed": 10_000, "links": links, "storages": {"vms": {"type": storage}}}
     site = SPARE | {
@@ -43,4 +43,4 @@ def test_three_nodes_with_thirty_guests(storage, links, minutes):
         assert done.returncode == 0
         assert not crashes(here.truth)
         first, *_, last = read(here.latest / "journal.jsonl")
-    assert (last.mono - first.mono) / SECOND <= minutes * 60
+    assert (last.mono - first.mono) / SECOND <= 45 * 60
