@@ -12,7 +12,7 @@ from pytest_pveha.terms.system import System
 
 
 def guest_systems(site: Site, sids: Collection[str]) -> dict[str, System]:
-    """Return the systems of those of the guests that run. If the site doesn't tell, the readiness checks say why."""
+    """Return each running guest's system, or nothing if the site can't be read. The readiness checks report that."""
     if sids and site.cluster.proxmox:
         with suppress(SiteError), one_pass(site.clock):
             rows = site.cluster.guests()

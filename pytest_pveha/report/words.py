@@ -48,7 +48,7 @@ def sentence(text: str) -> str:
 
 
 def joined(*sentences: str) -> str:
-    """Return those of the sentences that aren't empty as one text."""
+    """Join the sentences, and skip empty ones."""
     return " ".join(filter(None, sentences))
 
 
