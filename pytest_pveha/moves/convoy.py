@@ -6,7 +6,6 @@ import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from functools import partial
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
@@ -108,7 +107,8 @@ class Convoy:
         at_once = trips.at_once(self._site, {node for trip in planned for node in (trip.source, trip.target)})
         while waiting and not trouble.danger and not (leaving and trouble.failed):
             may_go()
-            arrived = [one.trip for one in escorts if one.works and one.node == one.trip.target]
+            responding = [one for one in escorts if one.works or one.is_settling]
+            arrived = [one.trip for one in responding if one.node == one.trip.target]
             batch = trips.next_batch(waiting, arrived, at_once)
             waiting = [trip for trip in waiting if trip not in batch]
             if batch := [trip for trip in batch if self._is_as_planned(trip)]:
@@ -116,10 +116,12 @@ class Convoy:
                     trouble.failed |= lacking
                     break
                 self._announce(batch, leaving=leaving)
-                settles = FIRST_SETTLES if trips.is_first(batch[0], arrived) else SETTLES
-                going = [self._escort(trip, settles) for trip in batch]
-                self._travel(going, escorts, trouble)
+                is_first = trips.is_first(batch[0], arrived)
+                going = [self._escort(trip, FIRST_SETTLES if is_first else SETTLES) for trip in batch]
+                self._travel(going, escorts, trouble, settle_later=at_once == 1 and not is_first)
                 escorts += going
+        if not trouble.harm and any(one.is_settling for one in escorts):
+            self._travel([], [one for one in escorts if one.works or one.is_settling], trouble)
         if leaving:
             self._away |= {one.trip.sid: one for one in escorts if one.works and not one.trip.restarts}
         return trouble
@@ -173,26 +175,39 @@ class Convoy:
         """Return the guest's RTO, or the longest one, but at least the time after which any work has stalled."""
         return max(STALLED, self._rtos.get(sid) or max(self._rtos.values(), default=0.0))
 
-    def _travel(self, going: Sequence[Escort], earlier: Sequence[Escort], trouble: Trouble) -> None:
-        """Move these guests, and watch them with the earlier ones until we know about each. Add to the trouble."""
+    def _travel(
+        self, going: Sequence[Escort], earlier: Sequence[Escort], trouble: Trouble, *, settle_later: bool = False
+    ) -> None:
+        """Move these guests, and watch them with the earlier ones until we know about each. Add to the trouble.
+
+        Args:
+            settle_later: if all goes well, return when they respond. The caller must then go on watching them.
+        """
         goals = {one.trip.sid: Goal(one.trip.target, "running" if one.trip.restarts else "") for one in going}
         mover = Mover(self._observer, self.changes.dead_men, goals)
         escorts = {one.trip.sid: one for one in (*earlier, *going)}
         retreating: dict[str, Escort] = {}
         within = max(map(self._boot_limit, escorts)) + SILENCE
         name = ", ".join(f"{one.trip.sid} works on {one.trip.target}" for one in going or earlier)
-        mover.reach(name, within, partial(self._watch, mover, escorts, retreating, trouble))
+
+        def can_wait(escort: Escort) -> bool:
+            return settle_later and escort.is_settling and not trouble.harm
+
+        def undecided() -> list[str]:
+            self._watch(mover, escorts, retreating, trouble)
+            watched = (escorts | retreating).items()
+            return [f"{sid} is being checked" for sid, one in watched if not (one.is_decided or can_wait(one))]
+
+        mover.reach(name, within, undecided)
         trouble.failed |= mover.failed
         for sid, escort in (escorts | retreating).items():
             if escort.works or escort.theirs:
                 self.changes.close(*self.changes.of(Stopped, sid), *self.changes.of(Silent, sid))
-            elif not escort.harm and sid not in mover.failed:
+            elif not (escort.harm or sid in mover.failed or can_wait(escort)):
                 trouble.unseen = escort.unseen or f"we can't tell whether {sid} works on {escort.node}"
 
-    def _watch(
-        self, mover: Mover, escorts: dict[str, Escort], retreating: dict[str, Escort], trouble: Trouble
-    ) -> list[str]:
-        """Look at each guest, and turn a harmed one round with its group. Return what we still wait for."""
+    def _watch(self, mover: Mover, escorts: dict[str, Escort], retreating: dict[str, Escort], trouble: Trouble) -> None:
+        """Look at each guest, and turn a harmed one round with its group."""
         rows = self._site.cluster.guests()
         for sid, escort in (escorts | retreating).items():
             escort.look(rows.get(sid), moving=sid in mover.goals)
@@ -208,7 +223,6 @@ class Convoy:
             self._open_outage(escort)
             for member in _with_group(escort, escorts.values()):
                 retreating[member.trip.sid] = self._turn_round(member, rows, mover)
-        return [f"{sid} is being checked" for sid, one in (escorts | retreating).items() if not one.is_decided]
 
     def _turn_round(self, escort: Escort, rows: Mapping[str, GuestRow], mover: Mover) -> Escort:
         """Send the guest back to where it worked, and return who watches that."""

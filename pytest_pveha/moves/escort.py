@@ -61,6 +61,11 @@ class Escort:
         """Whether there is nothing to wait for."""
         return self.works or self.theirs or self.harm is not None or bool(self.unseen)
 
+    @property
+    def is_settling(self) -> bool:
+        """Whether it responds on its new node, but hasn't done so for long enough yet."""
+        return self._settled is not None and self._patience is None and not self.is_decided
+
     def look(self, row: GuestRow | None, *, moving: bool) -> None:
         """Ask the guest, if that is due. ``moving`` says that its requests are still under way."""
         self.theirs = self.theirs or row is None

@@ -24,7 +24,7 @@ def guest(number):
 @pytest.mark.proof
 @pytest.mark.parametrize(("storage", "links"), [("rbd", 2), ("nfs", 1)])
 def test_three_nodes_with_thirty_guests(storage, links):
-    """The aim is 45 minutes. A site with one corosync link misses it, because its guests move one at a time."""
+    """It takes at most 45 minutes, also with one corosync link, over which guests move one at a time."""
     hardware = {"node_memory": "256 GiB", "link_speed": 10_000, "links": links, "storages": {"vms": {"type": storage}}}
     site = SPARE | {
         "site": {"name": "thirty", "probes_per_second": 3},

@@ -200,6 +200,23 @@ def test_guests_move_one_at_a_time_over_corosyncs_only_nic(links, count):
     assert trips.at_once(Night(links=links).site, [HOME, "pve1"]) == count
 
 
+@pytest.mark.parametrize("turn", [3, 4])
+def test_a_guest_in_single_file_is_still_watched_after_it_has_responded(turn):
+    night, arrivals = Night(*(guest(vmid, boot_seconds=10) for vmid in range(110, 114)), links=1), []
+
+    def dies_in_its_turn(one, node):
+        if one.vmid < TEST_GUEST and node != HOME:
+            arrivals.append(one.vmid)
+            if len(arrivals) == turn:
+                night.sim.after(8, lambda: night.sim.kill_guest(one))
+
+    night.on_arrival(dies_in_its_turn)
+    refused(night)
+    assert [sid for _, sid in night.harm] == [f"vm:{arrivals[turn - 1]}"]
+    assert night.end() == []
+    assert all(night.world.guest_answering(vmid) for vmid in arrivals)
+
+
 def test_a_guest_is_watched_by_whatever_responds():
     night = Night(guest(110), guest(111), guest(112, agent=False))
     night.sim.replace("guest_reachable", lambda _, one, node: one.vmid == 110)
