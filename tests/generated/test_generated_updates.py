@@ -22,6 +22,8 @@ def test_a_healthy_site_is_updated_without_a_crash(number):
     site = small_site(number)
     inventory = site.inventory() | SPARE
     inventory["site"]["probes_per_second"] = 3
+    if site.simulator["replication"]:
+        inventory["replication"] = {"max_age": "1 h"}  # `pveha init` writes this block for such a site
     for tier in inventory["objectives"]["tiers"].values():
         tier["rto"] = f"{site.rto} min"
     with whole_run.place() as here:
