@@ -104,7 +104,7 @@ class Screen:
         for shown, answer in enumerate(answers):
             text = answer.finding.headline if answer.finding else str(answer)
             if _height(text) > self._free_rows:
-                self.row("WARNING", f"{len(answers) - shown} not shown here")
+                self.row("WARNING", f"and {len(answers) - shown} more")
                 return
             self.row(_word(answer), text)
 

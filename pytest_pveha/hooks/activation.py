@@ -92,7 +92,7 @@ def activate(config: pytest.Config, path: Path | None) -> None:
     progress = Progress(config)
     selected = SelectedTests(config, staged, progress)
     interruptions = Interruptions(config)
-    prompt = Prompt(lambda text: progress.line(text, yellow=True, bold=True))
+    prompt = Prompt(lambda text: progress.prose(text, "yellow", "bold"))
     outcomes = Outcomes(config, progress, selected, interruptions, prompt)
     plugins = {
         "pveha-fixtures": fixtures,

@@ -224,6 +224,11 @@ class Progress:
     def quiet(self) -> bool:
         return self._config.get_verbosity() < 0
 
+    @property
+    def width(self) -> int | None:
+        """The terminal's width; None for a log."""
+        return shutil.get_terminal_size().columns if self._can_change else None
+
     def line(self, text: str, **markup: bool) -> None:
         """Print one line. Control characters in it, such as those in a guest's name, are spelled out."""
         self._write(lambda reporter: reporter.write_line(printable(text).replace("\n", " "), **markup))
@@ -234,7 +239,7 @@ class Progress:
         markup = {style: True for style in styles if style}
 
         def write(reporter: Any) -> None:
-            rows = wrapped(text, shutil.get_terminal_size().columns, indent) if self._can_change else [text]
+            rows = wrapped(text, self.width, indent) if self.width else [text]
             for row in rows:
                 reporter.write_line(row, **markup)
 

@@ -160,7 +160,7 @@ class RunSession:
         pytest.exit(f"not proven: {clean(why)}", returncode=6)
 
     def _tell_plan(self, session: pytest.Session, tests: list[SuiteTest], preview: Preview) -> None:
-        lines, granted = preview.tell(self._selected.plan(session, tests), tests)
+        lines, granted = preview.tell(self._selected.plan(session, tests), tests, self._progress.width)
         self._progress.section("plan")
         for line in lines:
             self._progress.line(clean(line))

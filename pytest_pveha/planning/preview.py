@@ -421,7 +421,7 @@ class Preview:
                 sealing_key=lambda: self._signing_key(Path(place)),
             )
 
-    def tell(self, asked: Plan, tests: Sequence[SuiteTest]) -> tuple[list[str], bool]:
+    def tell(self, asked: Plan, tests: Sequence[SuiteTest], width: int | None = None) -> tuple[list[str], bool]:
         """Return the plan as lines of text, and whether all of it is granted now.
 
         Writes the plan to the file that ``--pveha-plan-json`` names.
@@ -480,6 +480,7 @@ class Preview:
                 *filter(None, [asks]),
             ],
             details=self._config.get_verbosity() > 0,
+            width=width,
         )
         if asking:
             now = LiveClock().utc().astimezone()

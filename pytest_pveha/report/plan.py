@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from itertools import groupby
 from typing import Any, Protocol
 
-from pytest_pveha.report.price import price_lines, staging_lines
+from pytest_pveha.report.price import WIDTH, price_lines, staging_lines
+from pytest_pveha.report.wrapping import wrapped
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.estimates import as_range
 from pytest_pveha.terms.finding import Finding
@@ -77,6 +79,7 @@ def plan_lines(
     notices: Sequence[str] = (),
     details: bool = False,
     proposes: bool = False,
+    width: int | None = None,
 ) -> list[str]:
     """Return the plan's lines, with the tests in the order of the run. The last line says whether all is granted now.
 
@@ -92,6 +95,7 @@ def plan_lines(
         notices: what else people should know.
         details: describe each test, instead of one line for each event.
         proposes: the consent doesn't suffice, and a new one follows. What the present one refuses is then left out.
+        width: the terminal's width. A log has none, and gets whole lines.
     """
     if proposes:
         refusals = approval = None
@@ -102,7 +106,7 @@ def plan_lines(
         seconds = {_event(test): test["expected_seconds"] for test in destructive}
     lines = [*_head(document), ""]
     if destructive and (price := document.get("price")) and price["guests"]:  # earlier plans lack the key
-        lines += [*price_lines(price), ""]
+        lines += [*price_lines(price, width or WIDTH), ""]
     if destructive and document.get("test_guests"):
         lines += [*staging_lines(document), ""]
     if details:
@@ -138,7 +142,15 @@ def plan_lines(
     if proposes:
         how = "replace the inventory's consent by the block below" if document["window"] else "add the block below"
         lines.append(f"NOT GRANTED YET: once it is approved, {how}, and plan again; nothing was touched")
-    return lines
+    if width is None:
+        return lines
+    return [row for line in lines for row in wrapped(line, width, _indent(line))]
+
+
+def _indent(line: str) -> int | None:
+    """Return where the text of a line of the timetable begins; None for any other line."""
+    time = re.match(r" +\d+:\d\d +", line)
+    return time.end() if time else None
 
 
 def _head(document: Row) -> Iterator[str]:

@@ -14,11 +14,13 @@ from pytest_pveha.terms.production import MODES
 Row = Mapping[str, Any]
 
 WIDTH: Final = 120
+"""The table's width in a log."""
+_NARROWEST: Final = 20
 _JOINED: Final = "\N{NO-BREAK SPACE}"
 """Keeps a guest's id and name on one line."""
 
 
-def price_lines(price: Row) -> Iterator[str]:
+def price_lines(price: Row, width: int = WIDTH) -> Iterator[str]:
     """Yield the table, the worst first. Guests with the same counts share a row, which has their longest downtime."""
     alike: dict[tuple[int, ...], list[Row]] = {}
     for guest in price["guests"]:
@@ -28,22 +30,23 @@ def price_lines(price: Row) -> Iterator[str]:
     yield _cells("crashes", "clean restarts", "live migrations", "downtime") + "guests"
     for (*counts, ha), guests in sorted(alike.items(), reverse=True):
         cells = _cells(*counts, _minutes(max(guest["downtime"] for guest in guests)))
-        yield from _wrapped(cells, guests, "" if ha else "without HA: ")
+        yield from _wrapped(cells, guests, "" if ha else "without HA: ", width)
     cells = _cells(*(total[key] for key in STOPS), _minutes(total["downtime"]))
-    yield f"{cells}in all; not every guest can get its worst case" if _below_sum(price) else f"{cells}in all"
+    yield f"{cells}in all"
+    if _below_sum(price):
+        yield "The total is less than the sum, because not every guest can get its worst case."
     if total["crashes"]:
         yield DAMAGE
     if stalls := price.get("stalls"):
-        yield from _stall_lines(stalls)
+        yield _stalls(stalls)
 
 
-def _stall_lines(stalls: Row) -> list[str]:
-    text = (
+def _stalls(stalls: Row) -> str:
+    return (
         f"Besides, the disk writes of every guest on Ceph stall in up to {stalls['faults']} of the faults, on all "
         f"nodes: for up to {stalls['seconds']} s each with Ceph's defaults, and for seconds at a time when its OSDs "
         f"return. That concerns {', '.join(stalls['guests'])}."
     )
-    return textwrap.wrap(text, WIDTH)
 
 
 def staging_lines(document: Row) -> Iterator[str]:
@@ -69,8 +72,7 @@ def staging_lines(document: Row) -> Iterator[str]:
             lines.append(f"when a later run takes {later['node']}, these containers restart: {restarted}")
         if shut_down := ", ".join(sorted(later["stops"].keys() - later["moves"].keys())):
             lines.append(f"when a later run takes {later['node']}, these are SHUT DOWN: {shut_down}")
-    for line in lines:
-        yield from textwrap.wrap(line, WIDTH, subsequent_indent="  ", break_on_hyphens=False)
+    yield from lines
 
 
 def _below_sum(price: Row) -> bool:
@@ -85,8 +87,9 @@ def _minutes(seconds: float) -> str:
     return length(60 * ceil(seconds / 60)) if seconds else "none"
 
 
-def _wrapped(cells: str, guests: Sequence[Row], label: str) -> Iterator[str]:
+def _wrapped(cells: str, guests: Sequence[Row], label: str, width: int) -> Iterator[str]:
     names = ", ".join(f"{guest['id']} {guest['name']}".strip().replace(" ", _JOINED) for guest in guests)
-    lines = textwrap.wrap(label + names, WIDTH - len(cells), break_long_words=False, break_on_hyphens=False)
+    room = max(width - len(cells), _NARROWEST)
+    lines = textwrap.wrap(label + names, room, break_long_words=False, break_on_hyphens=False)
     for number, line in enumerate(lines):
         yield (" " * len(cells) if number else cells) + line.replace(_JOINED, " ")

@@ -93,7 +93,7 @@ def test_only_warnings_give_way_to_the_size_of_the_screen(capsys: pytest.Capture
     fine = [PreflightAnswer("yes", "A", "fine")] * 100
     warnings = [PreflightAnswer("no", "B", "advice", blocks=False, warns=True)] * 30
     check.Screen(verbose=False).show([*fine, *warnings])
-    assert capsys.readouterr().out.splitlines() == [*["WARNING     B: advice"] * 20, "WARNING     10 not shown here"]
+    assert capsys.readouterr().out.splitlines() == [*["WARNING     B: advice"] * 20, "WARNING     and 10 more"]
     check.Screen(verbose=False).show([*warnings, *[PreflightAnswer("cant_tell", "C", "silent")] * 40])
     assert capsys.readouterr().out.count("CAN'T TELL  C: silent") == 40
 

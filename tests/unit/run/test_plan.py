@@ -390,3 +390,11 @@ def test_the_faults_decide_whether_guests_are_listed(
     subject = Subject("t.py::test_it[pve2]", "It holds.", Declared(blast, 60.0, breaks), node="pve2")
     document = plan(site_of(tmp_path, REAL), scene(Resident("vm:101", "db", "pve2", ha=True)), "all", [subject])
     assert ("vm:101" in "\n".join(plan_lines(document, None, ""))) is listed
+
+
+def test_a_terminal_gets_the_plan_broken_between_words(tmp_path: Path) -> None:
+    subject = Subject("t.py::test_it[pve2]", "It holds.", Declared("one node " * 9, 60.0, ("power-cut",)), node="pve2")
+    document = plan(site_of(tmp_path, REAL), scene(Resident("vm:101", "db", "pve2", ha=True)), "all", [subject])
+    log, terminal = (plan_lines(document, None, "", width=width) for width in (None, 80))
+    assert max(map(len, terminal)) <= 80 < max(map(len, log))
+    assert " ".join(terminal).split() == " ".join(log).split()

@@ -143,7 +143,7 @@ def test_the_table_names_80_guests_on_one_screen(priced: Any) -> None:
     assert len(lines) <= 35
     assert max(map(len, lines[:-1])) <= WIDTH
     assert all(any(f"{guest.id} {guest.name}" in line for line in lines) for guest in guests)
-    assert (lines[-2].split()[:3], lines[-1]) == (["40", "0", "25"], DAMAGE)
+    assert (lines[-3].split()[:3], lines[-1]) == (["40", "0", "25"], DAMAGE)
 
 
 ON_CEPH = replace(SCENE, on_ceph=frozenset({"vm:101", "vm:103"}))
