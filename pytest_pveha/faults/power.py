@@ -127,7 +127,7 @@ class PowerCut(Fault):
         """Whether the BMC says on, and still does when no earlier command can be pending."""
         clock = observer.site.clock
         for pause in (0.0, LINGERING):
-            clock.sleep(pause)
+            observer.pause(pause)
             reading = bmc_of(observer.site.nodes[self.node]).fresh_power_state(clock.deadline(BMC))
             note_chassis(observer, self.node, reading)
             if not reading.wholly_on:

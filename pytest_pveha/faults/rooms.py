@@ -171,7 +171,7 @@ class RoomPowerCut(Fault):
             if answer.verdict != "yes":
                 return answer
         for pause in (0.0, LINGERING):
-            observer.site.clock.sleep(pause)
+            observer.pause(pause)
             readings = self._readings(observer)
             if off := [name for name in self._by_bmc if not readings[name].on]:
                 return no(f"the BMC of {', '.join(off)} says off")

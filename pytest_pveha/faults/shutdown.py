@@ -214,9 +214,8 @@ def _holding(manager: Manager, name: str) -> list[str]:
 
 def _back(observer: Observer, name: str) -> Answer:
     """Whether the node is up again, and still is when no earlier command can be pending."""
-    clock = observer.site.clock
     for pause in (0.0, LINGERING):
-        clock.sleep(pause)
+        observer.pause(pause)
         answer = _up(observer, name)
         if answer.verdict != "yes":
             return answer

@@ -111,6 +111,8 @@ class Observer:
         self._write = write
         self._unwritten: list[EvidenceError] | None = None
         self._listeners: list[Listener] = []
+        self.glances: list[Callable[[], None]] = []
+        """What is also asked between two looks, because its changes must be timed more closely."""
         self._listening = False
         self._last: dict[str, tuple[str, int]] = {}
         self._changes: dict[str, tuple[int, int]] = {}
@@ -234,6 +236,22 @@ class Observer:
         self.keep_lease()
         if not self._listening and self.site.clock.now().mono - self.looked >= UNSEEN:
             self.look()
+        else:
+            self._glance()
+
+    def pause(self, seconds: float) -> None:
+        """Let that time pass, but go on with the glances."""
+        clock = self.site.clock
+        end = clock.now().mono + round(seconds * SECOND)
+        while (now := clock.now().mono) < end:
+            clock.sleep_until(min(end, now + SECOND))
+            self._glance()
+
+    def _glance(self) -> None:
+        if self.glances and not self._listening:
+            with no_pass():
+                for glance in tuple(self.glances):
+                    glance()
 
     def boot_id(self, node: Node, patience: float = READ) -> str:
         """Read and note the node's boot id."""

@@ -33,7 +33,7 @@ def _complaint(status: CephStatus, check: str) -> str:
 
 
 class CephWitness:
-    """Notes how Ceph is whenever the run looks at the site."""
+    """Notes how Ceph is whenever the run looks at the site or waits."""
 
     def __init__(self, observer: Observer) -> None:
         self._observer = observer
@@ -42,10 +42,14 @@ class CephWitness:
         self._due = self._map_due = 0
         observer.afresh("ceph/", "osd/")
         self._streaks.expect("ceph")
+        observer.glances.append(self._ask)
 
     def __call__(self, view: View) -> None:
-        """Ask Ceph, if two seconds have passed."""
         del view
+        self._ask()
+
+    def _ask(self) -> None:
+        """Ask Ceph, if two seconds have passed."""
         if self._clock.now().mono < self._due:
             return
         asked = self._clock.now()
@@ -65,6 +69,8 @@ class CephWitness:
 
     def stop(self) -> None:
         """Write when Ceph answered."""
+        if self._ask in self._observer.glances:
+            self._observer.glances.remove(self._ask)
         self._streaks.stop()
 
     def _note(self, status: CephStatus, asked: Instant, answered: Instant) -> None:
