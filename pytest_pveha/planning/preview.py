@@ -534,9 +534,11 @@ class Preview:
         usable = max(0.0, window - WINDOW_END)
         if window > 0 and usable < seconds:
             remedy = f'--pveha-within "{usable // 60:.0f} min" distributes them over several runs'
+            if usable < 60 or self._config.getoption("--pveha-update") is not None:
+                remedy = "ask for a longer window"
             yield (
                 f"the window has {length(window)}, of which the last {length(WINDOW_END)} are kept for healing, so the "
-                f"last tests may be refused; {remedy if usable >= 60 else 'ask for a longer window'}"
+                f"last tests may be refused; {remedy}"
             )
 
     def _missing_approval(self, document: Document) -> str | None:

@@ -11,7 +11,7 @@ def _reason(name: str, headline: str, remedy: str, verdict: str = "not proven") 
     return define(name, headline, remedy, "unknown", verdict=verdict)
 
 
-_SELECT: Final = "Run them too, without -k, -m and paths"
+_SELECT: Final = "To include them, use `pveha run` without -k, -m and paths"
 _AGAIN: Final = "Repeat the same command in the next window"
 
 DESELECTED: Final = _reason("deselected", "left out on the command line", _SELECT)
