@@ -105,6 +105,7 @@ def _how_to_finish_update(run: Run, verdict: Verdict) -> list[str]:
         lines += [
             "to bring production back without a proof:",
             f"  pveha heal {shell_word(run.declared.path)} --release",
+            "Repair that node soon. If another node fails, HA may still recover guests to it.",
         ]
     return lines
 

@@ -141,6 +141,8 @@ class Progress:
 
         An empty ``waiting_for`` makes it a message that people must read.
         """
+        if saw == waiting_for:
+            saw = ""
         if not waiting_for:
             self.prose(f"  {saw}")
         elif self.verbose:

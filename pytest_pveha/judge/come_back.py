@@ -20,6 +20,7 @@ from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.come_back import MAY_MISS_RTO, NOTHING_UNDER_HA, QUESTION, WOULD_MISS_RTO
 from pytest_pveha.terms.finding import Finding, in_words
 from pytest_pveha.terms.levels import Levels
+from pytest_pveha.terms.updates import UNPROVEN
 from pytest_pveha.terms.verdicts import COME_BACK
 
 InTime = Literal["yes", "no", "maybe", "agent", "unknown"]
@@ -116,6 +117,9 @@ class Answer:
 
 def _doubts(facts: Facts, tests: Sequence[TestVerdict], guests: Collection[str]) -> Iterator[tuple[str, str]]:
     """Yield guests with the failures that concern them, causes last: their own, their copy's, or a failover's."""
+    for row in facts.updated_nodes.values():
+        if row.state == UNPROVEN:  # the forecast is from before that node was emptied
+            yield from dict.fromkeys(guests, f"{row.node} isn't proven, and HA may recover guests to it").items()
     for test in tests:
         faults = facts.tests.get(test.id, TestFacts(test.id)).faults
         for failure in (finding for finding in reversed(test.findings) if finding.level == "fail"):

@@ -20,7 +20,7 @@ from pytest_pveha.terms import durations, left_out
 from pytest_pveha.terms.figures import figure, objective
 from pytest_pveha.terms.finding import some
 from pytest_pveha.terms.updates import UPDATE, WATCH
-from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, GATE, RUN, UNCOUNTED, WORST_FIRST, is_test
+from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, GATE, RUN, UNCOUNTED, WORST_FIRST, is_test
 
 NOT_COVERED: Final = "not covered"
 _WITH_OWN_SENTENCE: Final = (GATE, ALERTS, COME_BACK)
@@ -276,7 +276,7 @@ def _sentence(verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]], na
     which = "the test" if count == len(ran) == 1 else f"{count} of {_tests(len(ran))}"
     unproven = _tests(count)
     if concerned and not count:
-        which = unproven = "a step before or after a test"
+        which = unproven = "the final check of the site" if concerned == [END] else "a trial or a move of production"
     which = "the update" if verdict["scope"] == WATCH else which
     said = {
         "rejected": f"{words.capital(which)} failed",

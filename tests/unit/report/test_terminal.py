@@ -241,4 +241,4 @@ def test_a_step_is_not_counted_as_a_test_but_its_failure_is_told() -> None:
     verdict["verdict"] = "rejected"
     verdict["tests"][2] |= samples.ended(samples.found("vm:105 is lost", remedy="find it"))
     last = ending(verdict, environment, brief=True)[-1]
-    assert last == ("verdict: REJECTED (SIMULATED). A step before or after a test failed: mail is lost.", "red")
+    assert last == ("verdict: REJECTED (SIMULATED). A trial or a move of production failed: mail is lost.", "red")
