@@ -14,6 +14,7 @@ from pytest_pveha.judge.records import dicts, mapping
 from pytest_pveha.report import words
 from pytest_pveha.scenario.objectives import as_json, tier_of_test_guest
 from pytest_pveha.terms import figures
+from pytest_pveha.terms.levels import chosen_by_site
 
 _FLOORS: Final = ("fence_margin", "migrate_before_reboot")
 """The objectives that ask less when their value falls."""
@@ -89,7 +90,7 @@ def _limits(objectives: Mapping[str, Any], tier: str, scenario: str) -> dict[str
 
 def lowered(runs: Sequence[Source], inventory: InventoryFile) -> list[dict[str, Any]]:
     """Return the findings that were lowered to warnings, or are no longer raised, each with the first such run."""
-    states: list[tuple[Any, Mapping[str, Any]]] = [(run.verdict.get("levels"), run.stamp()) for run in runs]
+    states: list[tuple[Any, Mapping[str, Any]]] = [(chosen_by_site(run.verdict), run.stamp()) for run in runs]
     rows: dict[str, dict[str, Any]] = {}
     raised: set[str] = set()
     low: dict[str, str] = {}

@@ -21,7 +21,7 @@ from pytest_pveha.inventory.rules import broken_rules
 from pytest_pveha.inventory.selected_guests import applied, selectors
 from pytest_pveha.inventory.workload import Guest
 from pytest_pveha.terms.found_guests import OFF, Found
-from pytest_pveha.terms.levels import Levels
+from pytest_pveha.terms.levels import OF_UPDATE, Levels
 from pytest_pveha.terms.production import Mode, never_crashes
 
 
@@ -134,7 +134,7 @@ class InventoryFile:
             for code in ("no-backup", "backups-recent"):
                 levels.setdefault(code, ("fail", "The inventory sets backup.max_age."))
         if self.updating:
-            levels["one-way-migration"] = ("warning", "An update migrates no guest to an older version.")
+            levels |= OF_UPDATE
         return Levels(levels)
 
     @property

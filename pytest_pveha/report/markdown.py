@@ -36,7 +36,7 @@ def _lines(summary: Summary) -> Iterator[str]:
         ("Site afterwards", summary.afterwards),
         ("Alerts", summary.alerts),
         ("Changed guests", summary.changed_guests),
-        ("Changed levels", "; ".join(summary.changed_levels)),
+        ("Levels changed by the inventory", "; ".join(summary.changed_levels)),
         ("Signature", summary.signature),
     )
     yield from (f"- {name}: {_text(value)}" for name, value in facts if value)

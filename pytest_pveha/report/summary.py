@@ -19,6 +19,7 @@ from pytest_pveha.report.warnings import Warned, warnings
 from pytest_pveha.terms import durations, left_out
 from pytest_pveha.terms.figures import figure, objective
 from pytest_pveha.terms.finding import some
+from pytest_pveha.terms.levels import chosen_by_site
 from pytest_pveha.terms.updates import UPDATE, WATCH
 from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, GATE, RUN, UNCOUNTED, WORST_FIRST, is_test
 
@@ -182,7 +183,7 @@ def summarise(verdict: Mapping[str, Any], environment: Mapping[str, Any], most: 
         operator=environment.get("operator") or "",
         ticket=environment.get("ticket") or "",
         afterwards=_afterwards(verdict),
-        changed_levels=tuple(f"{row['code']} ({row['level']}): {row['reason']}" for row in verdict["levels"]),
+        changed_levels=tuple(f"{row['code']} ({row['level']}): {row['reason']}" for row in chosen_by_site(verdict)),
         changed_guests=some(verdict.get("guest_changes") or (), most=8),
         signature=f"expected from {environment['signer']}" if environment.get("signer") else "none",
         reason=words.joined(words.sentence(_sentence(verdict, tests, names)), tested_nodes.of_run(verdict)),

@@ -119,7 +119,7 @@ def _remarks(verdict: Mapping[str, Any], short: Summary) -> list[str]:
     if short.changed_guests:
         lines.append(f"changed guests: {short.changed_guests}")
     if short.changed_levels:
-        lines.append(f"changed levels: {words.short('; '.join(short.changed_levels), 300)}")
+        lines.append(f"levels changed by the inventory: {words.short('; '.join(short.changed_levels), 300)}")
     if short.repaired:
         lines.append(f"repaired by the run: {_each_kind(short.repaired)}")
     if theirs := [words.clean(row) for row in (verdict.get("left") or {}).get("by_others") or ()]:

@@ -8,6 +8,18 @@ from typing import Any
 
 from pytest_pveha.terms.finding import Finding, Level
 
+OF_UPDATE: dict[str, tuple[Level, str]] = {
+    "one-way-migration": ("warning", "An update migrates no guest to an older version.")
+}
+"""The levels that ``pveha update`` sets itself."""
+
+
+def chosen_by_site(verdict: Mapping[str, Any]) -> list[dict[str, str]]:
+    """Return the levels of a verdict.json that the site answers for."""
+    changed = Levels.from_json(verdict.get("levels")).changed
+    ours = OF_UPDATE if verdict.get("updated_nodes") else {}
+    return Levels({code: level for code, level in changed.items() if ours.get(code) != level}).to_json()
+
 
 @dataclass(frozen=True, slots=True)
 class Levels:

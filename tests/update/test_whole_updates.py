@@ -37,6 +37,7 @@ def test_a_healthy_site_is_updated_and_the_record_has_the_new_versions(shop):
     assert shop.type("update", "--continue", "--", *TOUCH) == 4
     record = shop.record()
     assert record["software"]["Proxmox VE"] == "9.3.1"
+    assert not record["lowered"]
     assert "Updated since" not in json.dumps(record)
 
 
