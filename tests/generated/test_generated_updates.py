@@ -21,11 +21,14 @@ def small_site(number):
 def test_a_healthy_site_is_updated_without_a_crash(number):
     site = small_site(number)
     inventory = site.inventory() | SPARE
+    inventory["find_guests"] = {"tier": next(iter(inventory["objectives"]["tiers"]))}
     inventory["site"]["probes_per_second"] = 3
     if site.simulator["replication"]:
         inventory["replication"] = {"max_age": "1 h"}  # `pveha init` writes this block for such a site
     for tier in inventory["objectives"]["tiers"].values():
         tier["rto"] = f"{site.rto} min"
+        if "replication" in inventory:
+            tier["rpo"] = "1 h"
     with whole_run.place() as here:
         shop = Shop(here, inventory)
         assert shop.type("update", "--", *TOUCH) == 0, f"{site}\n{shop.output}"
