@@ -118,7 +118,8 @@ class Convoy:
                 self._announce(batch, leaving=leaving)
                 is_first = trips.is_first(batch[0], arrived)
                 going = [self._escort(trip, FIRST_SETTLES if is_first else SETTLES) for trip in batch]
-                self._travel(going, escorts, trouble, settle_later=at_once == 1 and not is_first)
+                another_waits = at_once == 1 and bool(waiting)
+                self._travel(going, escorts, trouble, settle_later=another_waits and not is_first)
                 escorts += going
         if not trouble.harm and any(one.is_settling for one in escorts):
             self._travel([], [one for one in escorts if one.works or one.is_settling], trouble)
@@ -195,6 +196,9 @@ class Convoy:
 
         def undecided() -> list[str]:
             self._watch(mover, escorts, retreating, trouble)
+            for one in going:
+                if can_wait(one) and one.node == one.trip.target:
+                    mover.goals.pop(one.trip.sid, None)  # HA needs up to two more rounds to note its arrival
             watched = (escorts | retreating).items()
             return [f"{sid} is being checked" for sid, one in watched if not (one.is_decided or can_wait(one))]
 
