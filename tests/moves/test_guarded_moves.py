@@ -200,9 +200,22 @@ def test_guests_move_one_at_a_time_over_corosyncs_only_nic(links, count):
     assert trips.at_once(Night(links=links).site, [HOME, "pve1"]) == count
 
 
+def test_no_two_migrations_overlap_on_corosyncs_only_nic():
+    night, counts = Night(*(guest(vmid, ha=True) for vmid in range(110, 116)), links=1), set()
+
+    def count():
+        running = [task.type for node in night.world.nodes.values() for task in node.tasks if task.endtime is None]
+        counts.add(running.count("qmigrate"))
+
+    night.sim.every(0.5, count)
+    night.empty()
+    assert (night.end(), max(counts)) == ([], 1)
+
+
+@pytest.mark.parametrize("ha", [True, False])
 @pytest.mark.parametrize("turn", [3, 4])
-def test_a_guest_in_single_file_is_still_watched_after_it_has_responded(turn):
-    night, arrivals = Night(*(guest(vmid, boot_seconds=10) for vmid in range(110, 114)), links=1), []
+def test_a_guest_in_single_file_is_still_watched_after_it_has_responded(turn, ha):
+    night, arrivals = Night(*(guest(vmid, ha=ha, boot_seconds=10) for vmid in range(110, 114)), links=1), []
 
     def dies_in_its_turn(one, node):
         if one.vmid < TEST_GUEST and node != HOME:
