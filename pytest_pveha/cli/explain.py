@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from datetime import timedelta
 from typing import TYPE_CHECKING, Final
 
-from pytest_pveha.cli.output import say
+from pytest_pveha.cli.output import instructions
 from pytest_pveha.errors import UsageError
 
 if TYPE_CHECKING:
@@ -55,8 +55,7 @@ def run(options: argparse.Namespace) -> int:
         raise UsageError(
             f"{name}: no finding or test has this name; the closest code is {closest(name)}. See `pveha list`"
         )
-    for line in lines:
-        say(line)
+    instructions(lines)
     return 0
 
 

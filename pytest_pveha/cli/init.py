@@ -12,7 +12,7 @@ from copy import deepcopy
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pytest_pveha.cli.output import say
+from pytest_pveha.cli.output import instructions, prose, say
 from pytest_pveha.cli.questions import ask, ask_secret, confirm
 from pytest_pveha.errors import UsageError
 from pytest_pveha.terms.pasting import shell_word
@@ -123,7 +123,9 @@ class _Site:
             return
         from pytest_pveha.wire.first_contact import fingerprint_of
 
-        say("The nodes show these SSH host keys; `ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub` prints them there:")
+        prose(
+            "The nodes show these SSH host keys; `ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub` prints them there:"
+        )
         for where in draft.unconfirmed:
             say(f"  {where[1]:<16}{fingerprint_of(draft.get(*where))}")
         if not confirm("Are they right?"):
@@ -146,7 +148,7 @@ class _Site:
         return path
 
     def say(self, line: str) -> None:
-        say(line)
+        prose(line)
 
     def confirm(self, text: str) -> bool:
         return confirm(text)
@@ -195,7 +197,7 @@ class _Site:
             sshsig.throwaway_key(key, signer)
         draft.put("evidence", "signing_key", value=f"file:{key.name}")
         draft.put("evidence", "signer", value=signer)
-        say(f"The key is {key}. Give {key}.pub to whoever checks a run: pveha verify RUN --allowed-signers {key}.pub")
+        prose(f"The key is {key}. Give {key}.pub to whoever checks a run: pveha verify RUN --allowed-signers {key}.pub")
 
     def _token(self) -> str:
         """Return the reference to the token's secret."""
@@ -208,14 +210,13 @@ class _Site:
         from pytest_pveha.planning.token_roles import TOKEN as NAME
         from pytest_pveha.planning.token_roles import restore_commands, token_commands, under_policy
 
-        say("The site needs an API token. Type this as root on any node; the last command prints the secret:")
+        prose("The site needs an API token. Type this as root on any node; the last command prints the secret:")
         for line in token_commands():
             say(f"  {line}")
         say("For test guests, canaries, backups and restores also:")
         for line in restore_commands():
             say(f"  {line}")
-        for line in under_policy(NAME, "HaTestRun HaTestRestore"):
-            say(line)
+        instructions(under_policy(NAME, "HaTestRun HaTestRestore"))
         say("On Proxmox VE 8, write VM.Monitor instead of VM.GuestAgent.…")
         if self.options.no_questions:
             raise UsageError(f"there is no API token; name its file with --token-file, or set {TOKEN}")
@@ -234,7 +235,7 @@ class _Site:
         path = self._secret(name)
         keep_out_of_git(path)
         write_new(path, f"{secret}\n", 0o600)
-        say(f"written to {path}, for your user alone, and listed in .gitignore")
+        prose(f"written to {path}, for your user alone, and listed in .gitignore")
         return f"file:{path.name}"
 
     def _certificate(self, host: str, port: int) -> str:
@@ -250,7 +251,7 @@ class _Site:
             raise UsageError(
                 f"{host}:{port} shows the certificate {shown}; if {how}, repeat with --fingerprint {shown}"
             )
-        say(f"{host}:{port} shows the certificate with the SHA-256 fingerprint")
+        prose(f"{host}:{port} shows the certificate with the SHA-256 fingerprint")
         say(f"  {shown}")
         if not confirm(f"Is it right? ({how})"):
             raise UsageError("nothing was sent there, and nothing was written; find out who answers at that address")
@@ -284,7 +285,7 @@ def _write(path: Path, description: Description, site: _Site) -> None:
 
     person = None if site.options.no_questions else site
     if person is not None:
-        say("The rest can't be read from the site. Press Enter for the value in brackets, or type - to skip.")
+        prose("The rest can't be read from the site. Press Enter for the value in brackets, or type - to skip.")
     site.ask_bmc_login(description.draft)  # the record has it too, or --update would take it for a change
     draft, now = deepcopy(description.draft), LiveClock().utc().astimezone()
     del draft.data["site"]["version"]  # the next update would outdate it
@@ -313,7 +314,7 @@ def _write(path: Path, description: Description, site: _Site) -> None:
     load(path)
     say()
     for where, why in draft.unread.items():
-        say(f"not read: {'.'.join(where)}: {why}")
+        prose(f"not read: {'.'.join(where)}: {why}")
     say(f"written: {path} ({len(draft.get('nodes'))} nodes, {tested} HA guests)")
     say(f"         {record_of(path)}, for `pveha init --update` and `pveha simulate`")
     words = re.findall(r"# (guess|confirm|missing|not read): ", text)

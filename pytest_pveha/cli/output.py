@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 import sys
+from collections.abc import Iterable
 
 from pytest_pveha.report.words import clean
 from pytest_pveha.report.wrapping import wrapped
@@ -23,6 +24,15 @@ def prose(text: str, indent: int | None = None) -> None:
         return
     for line in wrapped(clean(text), shutil.get_terminal_size().columns, indent):
         say(line)
+
+
+def instructions(lines: Iterable[str]) -> None:
+    """Print sentences as prose. Indented lines stay whole, because people paste them."""
+    for line in lines:
+        if line.startswith(" "):
+            say(line)
+        else:
+            prose(line)
 
 
 def row(word: str, text: str) -> None:

@@ -6,7 +6,7 @@ import argparse
 from pathlib import Path
 
 from pytest_pveha.cli.judge import folder_of, judged, lacking_for
-from pytest_pveha.cli.output import complain, say
+from pytest_pveha.cli.output import complain, prose
 from pytest_pveha.errors import EvidenceError, UsageError
 
 HOLDS, DOES_NOT_HOLD, CANT_TELL = 0, 1, 6
@@ -78,7 +78,7 @@ def run(options: argparse.Namespace) -> int:
     except EvidenceError as error:
         raise UsageError(str(error)) from None
     for line in report.lines:
-        say(line)
+        prose(line)
     if (report.ok or report.cant_tell) and options.signed and not report.signed:
         complain("--signed: this run is not signed")
         return DOES_NOT_HOLD

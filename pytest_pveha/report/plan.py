@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
@@ -144,13 +143,7 @@ def plan_lines(
         lines.append(f"NOT GRANTED YET: once it is approved, {how}, and plan again; nothing was touched")
     if width is None:
         return lines
-    return [row for line in lines for row in wrapped(line, width, _indent(line))]
-
-
-def _indent(line: str) -> int | None:
-    """Return where the text of a line of the timetable begins; None for any other line."""
-    time = re.match(r" +\d+:\d\d +", line)
-    return time.end() if time else None
+    return [row for line in lines for row in wrapped(line, width)]
 
 
 def _head(document: Row) -> Iterator[str]:
