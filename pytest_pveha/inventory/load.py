@@ -134,7 +134,7 @@ class InventoryFile:
             for code in ("no-backup", "backups-recent"):
                 levels.setdefault(code, ("fail", "The inventory sets backup.max_age."))
         if self.updating:
-            levels |= OF_UPDATE
+            return Levels({**levels, **OF_UPDATE})
         return Levels(levels)
 
     @property
