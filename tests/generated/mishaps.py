@@ -72,7 +72,8 @@ def migration_freezes(site, node) -> None:
 
 
 def node_stays_dead(site, node) -> None:
-    site.on("node_booted", lambda booted: booted is node and site.power_off(node))
+    """The node dies just after each boot. During the hook itself, its daemons would still be started afterwards."""
+    site.on("node_booted", lambda booted: booted is node and site.after(0.1, lambda: site.power_off(node)))
 
 
 def node_comes_back_deaf(site, node) -> None:
