@@ -70,7 +70,7 @@ def test_one_page_says_who_is_down_for_how_long(shell: Shell, tmp_path) -> None:
     table = done.lines[4 : done.lines.index("from   what breaks, where, and which guests go down")]
     assert len(done.lines) - len(table) <= 60
     assert [row.split()[0] for row in table[2:6]] == ["12", "11", "11", "44"], "crashes of three rows, and in all"
-    damage, *stalls, end = table[6:]
+    _about_the_total, damage, *stalls, end = table[6:]
     assert (damage, end) == (DAMAGE, "")
     assert " ".join(stalls).endswith("That concerns vm:101, vm:103, vm:107.")
     assert "the loss of one node: HA guests may be down for their RTO (5 min to 8 min)" in done.lines
