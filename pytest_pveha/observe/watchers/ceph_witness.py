@@ -40,6 +40,7 @@ class CephWitness:
         self._clock = observer.site.clock
         self._streaks = Streaks(observer.write, EVERY)
         self._due = self._map_due = 0
+        self._asking = False
         observer.afresh("ceph/", "osd/")
         self._streaks.expect("ceph")
         observer.glances.append(self._ask)
@@ -50,8 +51,15 @@ class CephWitness:
 
     def _ask(self) -> None:
         """Ask Ceph, if two seconds have passed."""
-        if self._clock.now().mono < self._due:
+        if self._asking or self._clock.now().mono < self._due:
             return
+        self._asking = True  # if a node doesn't answer, the run looks at the site, which calls us again
+        try:
+            self._read()
+        finally:
+            self._asking = False
+
+    def _read(self) -> None:
         asked = self._clock.now()
         try:
             status = ceph_map.status(self._observer)
