@@ -27,7 +27,7 @@ def prose(text: str, indent: int | None = None) -> None:
 
 
 def instructions(lines: Iterable[str]) -> None:
-    """Print sentences as prose. Indented lines stay whole, because people paste them."""
+    """Print lines at the terminal's width. Indented lines stay whole, because people paste them."""
     for line in lines:
         if line.startswith(" "):
             say(line)

@@ -179,7 +179,7 @@ class Convoy:
     def _travel(
         self, going: Sequence[Escort], earlier: Sequence[Escort], trouble: Trouble, *, settle_later: bool = False
     ) -> None:
-        """Move these guests, and watch them with the earlier ones until we know about each. Add to the trouble.
+        """Move these guests, and check that they and the earlier ones work. Record any failure in ``trouble``.
 
         Args:
             settle_later: if all goes well, return when they respond. The caller must then go on watching them.

@@ -15,7 +15,7 @@ OF_UPDATE: dict[str, tuple[Level, str]] = {
 
 
 def chosen_by_site(verdict: Mapping[str, Any]) -> list[dict[str, str]]:
-    """Return the levels of a verdict.json that the site answers for."""
+    """Return the changed levels of a verdict.json, without those that an update sets itself."""
     changed = Levels.from_json(verdict.get("levels")).changed
     ours = OF_UPDATE if verdict.get("updated_nodes") else {}
     return Levels({code: level for code, level in changed.items() if ours.get(code) != level}).to_json()
