@@ -47,6 +47,10 @@ def reading(done: int, of: int) -> None:
 
 
 def complain(text: str, *, prefix: str = "pveha: ") -> None:
-    """Print an error on standard error."""
+    """Print an error on standard error. Indented lines stay whole, because they quote a file or a command."""
     sys.stdout.flush()
-    print(f"{prefix}{clean(text)}", file=sys.stderr, flush=True)
+    for line in f"{prefix}{clean(text)}".split("\n"):
+        rows = [line]
+        if sys.stderr.isatty() and not line.startswith(" "):
+            rows = wrapped(line, shutil.get_terminal_size().columns, 2)
+        print(*rows, sep="\n", file=sys.stderr, flush=True)

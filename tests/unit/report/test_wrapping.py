@@ -2,7 +2,7 @@
 
 import sys
 
-from pytest_pveha.cli.output import instructions
+from pytest_pveha.cli.output import complain, instructions
 from pytest_pveha.report.wrapping import wrapped
 
 
@@ -16,3 +16,11 @@ def test_only_the_sentences_of_an_instruction_are_broken(capsys, monkeypatch):
     command = "  pveum user add pveha@pve"
     instructions(["Type this as root on any node:", command])
     assert capsys.readouterr().out.splitlines() == ["Type this as root on", "  any node:", command]
+
+
+def test_an_error_is_broken_between_words_and_keeps_the_line_that_it_quotes(capsys, monkeypatch):
+    monkeypatch.setenv("COLUMNS", "20")
+    monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
+    quoted = "    gold: {rto: six minutes or so}"
+    complain(f"this is not a duration\n{quoted}")
+    assert capsys.readouterr().err.splitlines() == ["pveha: this is not a", "  duration", quoted]
