@@ -122,8 +122,11 @@ def plan_lines(
     if looking:
         lines.append(f"{looking} more only look{'s' if looking == 1 else ''}")
     running = [test for test in destructive if test["id"] not in barred and _event(test) in seconds]
-    lines.append(_total(running, sum(seconds.values()), document["scope"]))
-    lines += [f"estimate: {expected}"] if expected else []
+    breaking = f"{_count(len(running))} would break something (scope {document['scope']})"
+    if expected:
+        lines += [breaking, f"estimate: {expected}"]
+    else:
+        lines.append(f"{breaking}, {_total(running, sum(seconds.values()))}")
     lines += notices
     if destructive and not document["simulated"]:
         lines.append("one file stays on the cluster: pveha-runs, beside the lease, lists the last runs and verdicts")
@@ -366,10 +369,10 @@ def _guest(guest: Row) -> str:
 # --- the end
 
 
-def _total(destructive: Sequence[Row], seconds: float, scope: str) -> str:
+def _total(destructive: Sequence[Row], seconds: float) -> str:
     silent = sum(not test["expected_seconds"] for test in destructive)
     more = f", and {silent} without an estimate" if silent else ""
-    return f"{_count(len(destructive))} would break something (scope {scope}), {as_range(seconds)} in all{more}"
+    return f"{as_range(seconds)} in all{more}"
 
 
 def _conclusion(

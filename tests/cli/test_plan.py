@@ -54,7 +54,8 @@ def test_a_simulated_site_is_planned_for(project: Shell) -> None:
     assert f"  1  power-cut, on {other['name']} (other-1): about 11 min 20 s" in done.lines
     assert "vm:107 build-box (bystander, not in HA, not in the inventory, permitted)" in done.out
     assert f"  2  power-cut, on {master['name']} (crm-master): about 11 min 20 s" in done.lines
-    assert "2 tests would break something (scope one-per-role), 13 min to 34 min in all" in done.lines
+    assert "2 tests would break something (scope one-per-role)" in done.lines
+    assert done.out.count("13 min to 34 min") == 1
     assert "GRANTED now: all 2, because the site is simulated; nothing was touched" in done.lines
     assert not (project.place / "reports").exists()
     assert not list(Path(project.environment["PVEHA_RUNTIME"]).glob("pveha-*/*/site.json"))
@@ -79,8 +80,6 @@ def test_one_page_says_who_is_down_for_how_long(shell: Shell, tmp_path) -> None:
     assert done.lines[last + 2] == ""
     idle = next(place for place, line in enumerate(done.lines) if "fullest: not applicable as the site is now" in line)
     assert done.lines[idle].split()[0] == done.lines[idle + 1].split()[0]
-    total, estimate = re.findall(r"(?:\), |estimate: )(\d.+?) (?:in all|for \d+ tests)", done.out)
-    assert total == estimate
     # 14 tests can lose one node, and four can reset all three
     assert "expect up to 52 fencing e-mails: Proxmox VE sends two for each node that HA fences" in done.lines
 
