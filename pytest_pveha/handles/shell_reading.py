@@ -20,6 +20,8 @@ _END = re.compile(rb"pveha  (answered|failed)\n")
 """The marks that end each answer. `ps` shows them in our command, too, but with the empty word in quotes."""
 _MARK = quote("echo", "pveha", "", "ended")
 _ENDED = re.compile(rb"pveha  ended ([0-9]{1,3})\n")
+_QUOTED = 160
+"""Characters of a command in a message. Summaries shorten long messages, and the node's error must still be in them."""
 
 T = TypeVar("T")
 
@@ -58,8 +60,11 @@ def succeeds(*words: str) -> Reading[bool]:
 def good(node: str, line: ShellLine, result: CommandResult) -> CommandResult:
     """Return the result; raise ProtocolError if its status isn't 0."""
     if result.exit_status != 0:
+        command = redaction.scrub(str(line))
+        if len(command) > _QUOTED:
+            command = f"{command[:_QUOTED]}…"
         raise ProtocolError(
-            f"node {node}: `{line}` ended with status {result.exit_status}: "
+            f"node {node}: `{command}` ended with status {result.exit_status}: "
             f"{redaction.scrub(result.stderr.decode(errors='replace')).strip()[:200]}",
             status=result.exit_status,
         )

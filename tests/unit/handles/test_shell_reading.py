@@ -48,3 +48,11 @@ def test_answers_that_are_not_as_many_are_none(said: str) -> None:
     now = LiveClock().now()
     with pytest.raises(ProtocolError, match=r"node n1: can't separate the answers to 2 commands"):
         parted("n1", CommandResult(0, said.encode(), b"", now, now), 2)
+
+
+def test_a_long_command_leaves_room_for_its_error():
+    now = LiveClock().now()
+    failed = CommandResult(2, b"", b"Error: Specified qdisc kind is unknown.\n", now, now)
+    with pytest.raises(ProtocolError) as caught:
+        printed("sh", "-c", "tc qdisc show; " * 100).read("n1", failed)
+    assert "qdisc kind is unknown" in str(caught.value)[:300]
