@@ -115,8 +115,8 @@ class Progress:
         if self._can_change:
             text = f"{verdict:<8}  {result_line.name(test['id'])}{f': {said}' if said else ''}"
             self.prose(text, colour(caveats.shown(test)), indent=len("accepted  "))
-        elif said and verdict == "accepted":
-            self.line(f"  {verdict}: {said}")
+        elif verdict == "accepted":
+            self.line(f"  accepted: {said}" if said else "  accepted")
 
     def end(self) -> None:
         """Note that the last test is over."""

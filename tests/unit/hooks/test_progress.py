@@ -124,6 +124,12 @@ def test_a_result_says_what_the_test_did_not_show() -> None:
     assert NO_CONTENT in screen.written.getvalue()
 
 
+def test_a_log_has_the_verdict_of_a_test_that_measures_nothing() -> None:
+    screen = Screen(isatty=False)
+    progress(screen).result(judged("accepted"))
+    assert screen.lines[-1] == "  accepted"
+
+
 def test_a_log_has_a_line_for_a_test_and_one_for_what_it_breaks() -> None:
     """Steps of a wait don't fill a log, and no control character gets into it."""
     screen = Screen(isatty=False)
