@@ -250,6 +250,18 @@ class _Stale(Unreachable):
     """The link died before the command was sent."""
 
 
+def _is_unanswered(sock: socket.socket) -> bool:
+    """Return whether TCP has repeated the same data three times in vain, such as a keepalive to a node without power.
+
+    TCP doubles its pause after each attempt, up to two minutes. A command would wait that long for a node that is back.
+    """
+    try:
+        _state, _congestion, retransmits = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 3)  # linux/tcp.h
+    except OSError:  # paramiko has closed it, and knows that
+        return False
+    return retransmits >= 3
+
+
 class _Link:
     """One thread's connection, through the jump hosts to the target. It runs one command at a time."""
 
@@ -268,6 +280,8 @@ class _Link:
     @property
     def up(self) -> bool:
         """Whether there is a connection, as far as this end knows."""
+        if self._socket is not None and _is_unanswered(self._socket):
+            return False
         return len(self._transports) == len(self._route) and all(
             transport.is_authenticated() for transport in self._transports
         )

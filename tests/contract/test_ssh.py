@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import contextlib
+import ctypes
 import logging
 import os
 import shlex
@@ -12,6 +13,7 @@ import shutil
 import signal
 import socket
 import stat
+import struct
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -153,6 +155,14 @@ class Server:
             with contextlib.suppress(Exception):
                 connection._transport.abort()  # type: ignore[union-attr]
         self._connections.clear()
+
+    def fall_silent(self) -> None:
+        """Drop every packet of the present connections, as a node without power does (socket(7), SO_ATTACH_FILTER)."""
+        attach_filter, bpf_return = 26, 6
+        keep_nothing = ctypes.create_string_buffer(struct.pack("HBBI", bpf_return, 0, 0, 0))
+        program = struct.pack("HP", 1, ctypes.addressof(keep_nothing))
+        for connection in self._connections:
+            connection.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, attach_filter, program)
 
     def cut_now(self) -> None:
         """As ``cut``, from another thread; done on return."""
@@ -428,6 +438,18 @@ def test_what_only_reads_runs_in_one_shell(
         assert done.stdout == (b"C\n" + where if out is None else out)
         assert err is None or done.stderr == err
     assert bench.server.commands == ["sh"]
+
+
+def test_a_command_does_not_wait_for_a_connection_from_before_a_power_cut(bench, monkeypatch):
+    monkeypatch.setattr("pytest_pveha.wire.ssh.KEEPALIVE_SECONDS", 0.1)
+    client = bench.ssh()
+    client.run("true", deadline=bench.within())
+    bench.server.fall_silent()
+    patience = bench.within(20)
+    while client._link().up and not patience.expired():
+        time.sleep(0.1)
+    assert client.run("echo again", deadline=bench.within(), acts=True).stdout == b"again\n"
+    assert bench.server.logins == 2
 
 
 def test_a_kept_shell_that_died_is_opened_anew(bench: Bench) -> None:
