@@ -158,7 +158,10 @@ def without(ceph: CephMap, osds: Iterable[int], *, noout: bool = False) -> Predi
     for pg in ceph.pgs:
         pool = ceph.osd_map.pools.get(pg.pool)
         left = [osd for osd in pg.acting if osd in live]
-        if pool is None or not set(pg.state.split("+")) <= _KNOWN:
+        states = set(pg.state.split("+"))
+        if lost.intersection(pg.acting):
+            states.discard("laggy")  # it waits for the lost OSD until Ceph marks that down (seen on 18.2.7)
+        if pool is None or not states <= _KNOWN:
             unsure.append(pg.id)
             continue
         if set(pg.acting) & lost:

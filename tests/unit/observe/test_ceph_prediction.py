@@ -109,6 +109,14 @@ def test_what_really_happened_was_to_be_foreseen() -> None:
     assert [osd.id for osd in host.osd_map.osds.values() if osd.up] == [1, 2, 3]
 
 
+def test_a_laggy_group_can_be_counted_on_only_if_a_lost_osd_explains_it():
+    ceph = recorded("one down")
+    laggy = replace(ceph, pgs=tuple(replace(pg, state=f"{pg.state}+laggy") for pg in ceph.pgs))
+    told = without(laggy, [2])
+    assert told.unsure == tuple(pg.id for pg in ceph.pgs if 2 not in pg.acting)
+    assert 0 < len(told.unsure) < len(ceph.pgs)
+
+
 def test_degraded_groups_can_be_counted_on_unless_they_are_being_rebuilt() -> None:
     """An acting OSD has all of a group that is only undersized; of one that recovers, that cannot be told."""
     one = recorded("one down")
