@@ -251,7 +251,7 @@ class _Stale(Unreachable):
 
 
 def _is_unanswered(sock: socket.socket) -> bool:
-    """Return whether TCP has repeated the same data three times in vain, such as a keepalive to a node without power.
+    """Return whether three retransmissions got no reply, as happens when the node has lost power.
 
     TCP doubles its pause after each attempt, up to two minutes. A command would wait that long for a node that is back.
     """
