@@ -20,6 +20,8 @@ from pytest_pveha.record.kinds import NEVER
 
 _CUT: Final = "ceph-network-cut"
 _TAKE_OSDS: Final = ("osd-killed", "osd-lost", _CUT)
+_STATUS_LAG: Final = 8 * SECOND
+"""How late Ceph's status may show a change of a placement group."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +32,8 @@ class Stall:
     low: int
     high: int | None
     observed: str = "writes"
-    """``writes`` of a canary, ``ceph`` for its late notice of a loss, a ``cut`` of some guests, or ``nothing``."""
+    """``writes`` of a canary, ``ceph`` for its late notice of a loss, inactive placement ``groups``, a ``cut`` of some
+    guests, or ``nothing``."""
     cut_off: tuple[str, ...] = ()
 
     @property
@@ -44,7 +47,7 @@ def ceph_stalls(facts: Facts) -> list[dict[str, Any]]:
         (name, stall)
         for name, test in broken_tests(facts).items()
         if any(guest.stall is not None for guest in test.scene.guests.values())  # only a site with Ceph has that
-        for stall in (*_measured(test), *_unmeasured(test), *_cut_off(test, production.own(facts)))
+        for stall in _stalls_of(test, production.own(facts))
     ]
     return [
         {
@@ -57,6 +60,11 @@ def ceph_stalls(facts: Facts) -> list[dict[str, Any]]:
         }
         for name, stall in sorted(found, key=lambda row: row[1].begin)
     ]
+
+
+def _stalls_of(test: TestFacts, test_guests: frozenset[str]) -> list[Stall]:
+    of_all_guests = [*_measured(test), *_unmeasured(test)]
+    return [*of_all_guests, *_on_inactive_groups(test, of_all_guests), *_cut_off(test, test_guests)]
 
 
 def _measured(test: TestFacts) -> list[Stall]:
@@ -123,6 +131,21 @@ def _until_noticed(test: TestFacts, fault: FaultRecord) -> Stall:
         if lost < spell.begin[0] < end:
             return replace(unknown, low=spell.begin[0] - lost, observed="ceph")
     return unknown
+
+
+def _on_inactive_groups(test: TestFacts, of_all_guests: list[Stall]) -> Iterator[Stall]:
+    """Yield how long writes may have waited for placement groups to which no canary writes.
+
+    Ceph calls a group inactive late, so the wait may have begun with a stall of all guests just before.
+    """
+    first_fault = min((_in_force(fault)[0] for fault in _injected(test)), default=NEVER)
+    for spell in spells_of(test, "ceph/serving", "no", NEVER):
+        begin, end = spell.possibly
+        if end <= first_fault:
+            continue
+        leading = [stall.begin for stall in of_all_guests if touches(stall.span, [(begin - _STATUS_LAG, end)])]
+        begin = max(first_fault, min([begin, *leading]))
+        yield Stall(begin, 0, None if end == NEVER else end - begin, "groups")
 
 
 def _cut_off(test: TestFacts, test_guests: frozenset[str]) -> Iterator[Stall]:

@@ -17,14 +17,16 @@ BRIEF: Final = 5
 _SEEN_BY: Final = {
     "writes": "a canary that no fault hit",
     "ceph": "the time until Ceph noticed the loss",
+    "groups": "the time until Ceph called all placement groups active again",
     "cut": "the length of the cut",
     "nothing": "no canary wrote on another node",
 }
 
 
 def notable(stalls: Sequence[Row]) -> list[Row]:
-    """Return the stalls that aren't known to be brief."""
-    return [row for row in stalls if row["high"] is None or row["high"] >= BRIEF]
+    """Return the stalls that aren't known to be brief. Those that single guests only may have had are left out."""
+    certain = [row for row in stalls if row["observed"] != "groups"]
+    return [row for row in certain if row["high"] is None or row["high"] >= BRIEF]
 
 
 def sentence(stalls: Sequence[Row]) -> str:
@@ -53,10 +55,19 @@ def in_words(stall: Row) -> dict[str, str]:
         "test": f"{words.scenario(stall['test'])} {words.role(stall['test'])}".strip(),
         "began": words.moment(stall["began"]),
         "lasted": _length(stall),
-        "guests": f"those on Ceph among {', '.join(stall['cut_off'])}" if stall["cut_off"] else "all on Ceph",
+        "guests": _guests(stall),
         "seen": _SEEN_BY.get(stall["observed"], ""),
     }
 
 
+def _guests(stall: Row) -> str:
+    if stall["cut_off"]:
+        return f"those on Ceph among {', '.join(stall['cut_off'])}"
+    if stall["observed"] == "groups":
+        return "those that wrote to an inactive placement group"
+    return "all on Ceph"
+
+
 def _length(stall: Row) -> str:
-    return lasted(stall) if stall["high"] is None else duration(middle(stall))
+    has_both_bounds = stall["low"] and stall["high"] is not None
+    return duration(middle(stall)) if has_both_bounds else lasted(stall)

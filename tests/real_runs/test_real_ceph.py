@@ -63,8 +63,9 @@ def test_every_true_stall_is_announced_and_reported(name: str, shortest: int, co
     start, end = moment(judged["started"]), moment(judged["finished"])
     true = [(began, seconds) for began, seconds in TRUTH if start < began < end and seconds >= shortest]
     assert len(true) == count
+    of_all_guests = [row for row in judged["stalls"] if row["observed"] != "groups"]
     for began, seconds in true:
-        (row,) = (row for row in judged["stalls"] if abs(moment(row["began"]) + 0.5 - began) < 2)  # rounded down
+        (row,) = (row for row in of_all_guests if abs(moment(row["began"]) + 0.5 - began) < 2)  # rounded down
         assert row["low"] - 3.2 < seconds < (row["high"] or STALL) <= STALL
 
 

@@ -23,7 +23,7 @@ def test_only_the_container_restarts_and_its_outages_are_reported():
         assert row["low"] < float(seconds) < row["high"]
 
 
-def test_true_stalls_stay_within_the_plan_and_all_but_three_are_reported():
+def test_true_stalls_stay_within_the_plan_and_are_reported():
     """A canary writes to few placement groups. Once, two VMs waited twice as long as any canary."""
     reported = [(moment(row["began"]), row["high"]) for row in verdict(NIGHT)["stalls"]]
     true = [(moment(f"{end}Z"), float(took)) for end, took in truth(r"(\S+) guest .* write stall of (\S+)")]
@@ -34,4 +34,4 @@ def test_true_stalls_stay_within_the_plan_and_all_but_three_are_reported():
         meanwhile = [seconds for start, seconds in reported if start < ended and ended - took < start + seconds]
         if not meanwhile or max(meanwhile) < took - 2:
             missed.append(took)
-    assert missed == [12.2, 12.6, 1.2]
+    assert missed == []
