@@ -11,8 +11,8 @@ from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.objections.codes import Cause, Objections, objection
 from pytest_pveha.faults.safety.objections.survey import Survey, Terms
 from pytest_pveha.faults.safety.objections.words import gib, only
-from pytest_pveha.handles.ceph.status import whole
-from pytest_pveha.observe.ceph_map import read, settled
+from pytest_pveha.handles.ceph.status import serves, whole
+from pytest_pveha.observe.ceph_map import STATUS_TIMEOUT, read, settled
 from pytest_pveha.observe.ceph_prediction import CephMap, Prediction, without
 from pytest_pveha.observe.observer import Observer
 
@@ -20,6 +20,8 @@ STOPPING_FLAGS = frozenset(
     {"noout", "noin", "nodown", "noup", "norecover", "nobackfill", "norebalance", "pause", "pauserd", "pausewr"}
 )
 """Flags with which Ceph does not rebuild lost copies, or does not notice the loss (ceph(8), osd set)."""
+_FLEETING = frozenset({"laggy", "wait"})
+"""States in which an active placement group waits for a lease (Ceph's documentation, Placement Group States)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +74,7 @@ class CephSurvey(Survey):
         stoppable: tuple[bool | None, str] | None = None
         if osds:
             stoppable = self.ask_first(others, lambda node: node.ceph_ok_to_stop(osds, self.deadline()))
-        maps = self._maps(reach) if osds else None
+        maps = self._steady_maps(reach, osds) if osds else None
         return CephState(
             clean=whole.verdict == "yes",
             unsure=whole.saw if whole.verdict == "cant_tell" else "",
@@ -87,10 +89,26 @@ class CephSurvey(Survey):
             backfillfull=maps.osd_map.backfillfull if maps else 0.0,
         )
 
+    def _steady_maps(self, reach: Reach, osds: tuple[int, ...]) -> CephMap | None:
+        """Read the maps. Our own fault makes groups stale and then peer, even just after a clean status: wait."""
+        deadline = self.site.clock.deadline(STATUS_TIMEOUT)
+        maps = self._maps(reach)
+        while reach.ceph.degraded and maps and _is_changing(maps, osds) and not deadline.expired():
+            with self.observer.waiting():
+                self.site.clock.sleep(1.0)
+                self.observer.look()
+                maps = self._maps(reach)
+        return maps
+
     def _maps(self, reach: Reach) -> CephMap | None:
         with suppress(SiteError):
             return read(self.observer, reach.nodes)
         return None
+
+
+def _is_changing(maps: CephMap, lost: tuple[int, ...]) -> bool:
+    unsure = set(without(maps, lost).unsure)
+    return any(not serves(pg.state) or _FLEETING & set(pg.state.split("+")) for pg in maps.pgs if pg.id in unsure)
 
 
 NOT_CLEAN = objection(
@@ -104,6 +122,12 @@ LAST_COPIES = objection(
     "Ceph would stop serving data after this fault and those that are active",
     "Add hosts or replicas, or waive the test",
 )
+COPIES_UNKNOWN = objection(
+    "ceph-copies-unknown",
+    "we can't tell whether Ceph would go on serving data after this fault and those that are active",
+    "Repeat the test when `ceph status` shows all placement groups active+clean",
+    Cause.UNKNOWN,
+)
 
 
 def clean(survey: CephSurvey, reach: Reach) -> Objections:
@@ -111,12 +135,14 @@ def clean(survey: CephSurvey, reach: Reach) -> Objections:
     if ceph is None or ceph.clean:
         return
     pgs = ", ".join(f"{count} {name}" for name, count in sorted(ceph.pgs.items()) if not whole(name))
-    why = ceph.unsure or pgs or "it reports none"
     if not reach.ceph.degraded:
-        yield NOT_CLEAN("", why)
-    elif ceph.prediction is None or not ceph.prediction.serves:  # our own fault may cost copies if enough are left
-        expected = ceph.prediction.in_words if ceph.prediction else "its maps could not be read"
-        yield LAST_COPIES("", f"now {why}; {expected}")
+        yield NOT_CLEAN("", ceph.unsure or pgs or "it reports none")
+    elif ceph.prediction is None:
+        yield COPIES_UNKNOWN("", "its maps could not be read")
+    elif ceph.prediction.serves is None:
+        yield COPIES_UNKNOWN("", ceph.prediction.in_words)
+    elif not ceph.prediction.serves:  # our own fault may cost copies if enough are left
+        yield LAST_COPIES("", ceph.prediction.in_words)
 
 
 FLAG_SET = objection(
