@@ -126,6 +126,7 @@ class Outcomes:
             0.0 if happened else self._planned(test),
             f"{test.title}{f' [{part}]' if part else ''}",
             only_looks=test.only_looks,
+            test=test.id,
         )
         try:
             run.begin(test.id, test.title, takes)
@@ -164,7 +165,11 @@ class Outcomes:
         run.journal.write_for(None, line.KIND, line.to_json())
         self.estimate = estimate
         self._progress.correct(estimate.seconds, self._planned(first))
-        if left := sum(not decision.runs for decision in self._decisions.values()):
+        destructive = [test.id for test in tests if test.declared is not None]
+        for name in destructive:
+            if name not in self._decisions or self._decisions[name].verdict == "not applicable":
+                self._progress.leave_out(name)
+        if left := len(destructive) - estimate.tests:
             rest = f"; new estimate: {estimate}" if estimate.tests else ""
             self._progress.prose(f"{left} test{'s' * (left > 1)} will be refused or skipped{rest}")
 

@@ -46,6 +46,9 @@ class Progress:
         self._config = config
         self._clock = LiveClock()
         self._tests: frozenset[str] = frozenset()
+        self._uncounted: set[str] = set()
+        """The tests that don't apply to the site. Plan and verdict don't count them either."""
+        self._present = ""
         self._number = 0
         self._ended = False
         self._ahead = 0.0
@@ -76,13 +79,26 @@ class Progress:
         """Note how long all tests will take after all, and the present one, which is the first that takes time."""
         self._expected, self._ahead = present, max(0.0, seconds - present)
 
-    def begin(self, now: float, expected: float, title: str, *, only_looks: bool = False) -> None:
-        """Show the title of a test that is expected to take so many seconds; 0: not known."""
+    def leave_out(self, test: str) -> None:
+        """Stop counting a test, because it doesn't apply to the site."""
+        if test == self._present and test not in self._uncounted:
+            self._number -= 1
+        self._uncounted.add(test)
+
+    def _count_present(self) -> None:
+        """Count the present test after all: the site has changed since the plan."""
+        if self._present in self._uncounted:
+            self._uncounted.remove(self._present)
+            self._number += 1
+
+    def begin(self, now: float, expected: float, title: str, *, only_looks: bool = False, test: str = "") -> None:
+        """Show the title of a test that is expected to take so many seconds; 0: not known. ``test`` is its id."""
         self._only_looks, self._held_title = only_looks, ""
         if not only_looks:
             self._sum_up_checks()
-        self._number += 1
-        self._title = title
+        if test not in self._uncounted:
+            self._number += 1
+        self._present, self._title = test, title
         self._opened = self._opened or (now, self._real())
         self._start, self._expected, self._waiting_for, self._broken = now, expected, "", ""
         self._ahead = max(0.0, self._ahead - expected)
@@ -99,6 +115,10 @@ class Progress:
 
     def result(self, test: Mapping[str, Any]) -> None:
         """Print the line of a test that was judged; ``test`` is its object in verdict.json."""
+        if test["verdict"] == "not applicable":
+            self.leave_out(self._present)
+        else:
+            self._count_present()
         if self.verbose:
             return
         verdict, figure = test["verdict"], result_line.main_figure(test)
@@ -143,6 +163,8 @@ class Progress:
         """
         if saw == waiting_for:
             saw = ""
+        if broken:
+            self._count_present()
         if not waiting_for:
             self.prose(f"  {saw}")
         elif self.verbose:
@@ -204,7 +226,9 @@ class Progress:
         """Return ``test 12 of 46, 31 min left``."""
         if self._ended:
             return "after the last test"
-        place = f"test {self._number} of {max(self._number, len(self._tests))}"
+        if self._present in self._uncounted:
+            return "checking whether this test applies"
+        place = f"test {self._number} of {max(self._number, len(self._tests - self._uncounted))}"
         site, real = self._opened or (now, 0.0)
         if now - site < _PACED:
             return place

@@ -147,16 +147,16 @@ class Estimate:
     def __str__(self) -> str:
         if not self.tests:
             return ""
-        sources = [f"{self.learned} as they took here before"] * bool(self.learned)
-        rest = self.tests - self.learned - self.usual - self.silent
-        sources += [f"{rest} as declared"] * bool(rest)
-        sources += [f"{self.usual} as such faults take"] * bool(self.usual)
-        sources += [f"{self.silent} not known"] * bool(self.silent)
-        slow = ""
+        text = as_range(self.seconds)
+        if self.learned == self.tests:
+            text += ", from earlier runs on this site"
+        elif self.learned:
+            text += ", partly from earlier runs on this site"
         if self.added >= self.seconds / 10 > 0:
-            slow = f", of which about {length(self.added)} for slow boots and transfers"
-        tests = f"{self.tests} test{'s' * (self.tests > 1)}"
-        return f"{as_range(self.seconds)} for {tests} ({', '.join(sources)}){slow}"
+            text += f"; slow boots and transfers take about {length(self.added)} of that"
+        if self.silent:
+            text += "; tests that declare no time come on top"
+        return text
 
 
 def seconds_of(test: SuiteTest, known: Mapping[str, float], pace: Pace, among: Sequence[str] = ()) -> float:

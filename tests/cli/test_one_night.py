@@ -104,7 +104,7 @@ def describe_and_plan(site: Somebody) -> None:
 
 def longest(plan: Done) -> int:
     """Return the upper end of the plan's estimate, in seconds."""
-    (upper,) = re.findall(r"^estimate: .+? to (.+?) for ", plan.out, re.M)
+    (upper,) = re.findall(r"^estimate: .+? to ([^,;\n]+)", plan.out, re.M)
     units = {"h": 3600, "min": 60, "s": 1}
     return sum(int(number) * units[unit] for number, unit in re.findall(r"(\d+) (h|min|s)\b", upper))
 

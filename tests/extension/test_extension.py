@@ -55,7 +55,7 @@ def test_a_fault_of_another_package_is_one(project: Bench, with_package: dict[st
     assert planned.code == 0, planned.text
     (test,) = json.loads((project.project / "plan.json").read_text(encoding="utf-8"))["tests"]
     assert (test["breaks"], test["families"]) == (["time-lost"], ["process"])
-    assert "0 s to 2 min for 1 test (1 as such faults take)" in planned.text, planned.text
+    assert "estimate: 0 s to 2 min" in planned.text, planned.text
 
     ran = project.pytest(*inventory, **with_package)
     assert ran.test("without_time")["verdict"] == "accepted", ran.text

@@ -128,8 +128,8 @@ def test_what_was_proven_is_remembered_with_its_age(years: tuple[Bench, dict[str
 def test_the_next_run_knows_how_long_it_takes(years: tuple[Bench, dict[str, Result]]) -> None:
     """By what the test took before, and not by what it says of itself; the range holds what follows."""
     _, runs = years
-    assert "estimate: 7 min to 18 min for 1 test (1 as declared)" in runs["first"].out
-    assert "(1 as they took here before)" in runs["repeated"].out
+    assert "estimate: 7 min to 18 min\n" in runs["first"].out
+    assert ", from earlier runs on this site" in runs["repeated"].out
     (durations,) = re.findall(r"^estimated (.+) to (.+), took (.+)$", runs["repeated"].out, re.M)
     shortest, longest, took = (_seconds(text) for text in durations)
     assert shortest <= took <= longest

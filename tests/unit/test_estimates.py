@@ -13,7 +13,7 @@ from pytest_pveha.planning.preview import Estimate
 
 
 def test_the_range_is_rounded_outwards_to_minutes() -> None:
-    assert str(Estimate(seconds=730, tests=1)) == "7 min to 19 min for 1 test (1 as declared)"
+    assert str(Estimate(seconds=730, tests=1)) == "7 min to 19 min"
 
 
 @pytest.mark.parametrize(("estimate", "window"), [(0, 30), (16, 30), (20, 60), (230, 360)])

@@ -221,3 +221,24 @@ def test_only_a_terminal_gets_lines_broken_and_never_inside_a_command() -> None:
     progress(log).prose(text)
     assert terminal.lines == [f"{'word ' * 18}check:", "  pveha verify reports/latest"]
     assert log.lines == [text]
+
+
+@pytest.mark.parametrize(
+    ("foreseen", "verdict", "place"),
+    [
+        (True, "not applicable", "test 1 of 1"),
+        (False, "not applicable", "test 1 of 1"),
+        (True, "accepted", "test 2 of 2"),
+        (False, "not proven", "test 2 of 2"),
+    ],
+)
+def test_only_tests_that_apply_are_counted(foreseen, verdict, place):
+    screen = Screen(isatty=False)
+    shown = progress(screen)
+    if foreseen:
+        shown.leave_out("one")
+    shown.begin(0, 0, "first", test="one")
+    assert screen.lines[0].startswith("test 1 of 2") != foreseen
+    shown.result(judged(verdict))
+    shown.begin(1, 0, "second", test="two")
+    assert screen.lines[-1] == f"{place}: second"
