@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final
 
+from pytest_pveha import errors
 from pytest_pveha.judge import old_lines, recorded
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.record.kinds import TestClose
@@ -123,10 +124,16 @@ def _of_close(test: TestFacts, close: TestClose) -> list[Finding]:
     if outcome == "passed" and not error:
         return []
     code = _BY_ERROR.get(error, SKIPPED if outcome == "skipped" else ERROR)
-    general = code(message=message, **({"error": error or outcome or "it ended"} if code is ERROR else {}))
+    general = _error(error or outcome or "it ended", message) if code is ERROR else code(message=message)
     own = list(close.findings) or [
         finding for row in test.expects if old_lines.is_about(close, row) for finding in recorded.of_expectation(row)
     ]
     # the error's class decides the verdict, whatever it carries
     own = [replace(finding, level=general.level, verdict=general.verdict) for finding in own]
     return own or [general]
+
+
+def _error(name: str, message: str) -> Finding:
+    """Return the finding for an error of that class. Our own messages need no class name before them."""
+    finding = ERROR(error=name, message=message)
+    return replace(finding, headline=message) if hasattr(errors, name) else finding

@@ -646,3 +646,9 @@ def test_how_the_site_was_left_is_in_the_verdict() -> None:
 def test_what_others_changed_is_listed_apart(line: dict[str, list[str]]) -> None:
     """Released versions marked it among the surroundings."""
     assert judged(changed(accepted_run(), "snapshot", differences=[], **line)).to_json()["left"]["by_others"] == ["x"]
+
+
+@pytest.mark.parametrize(("error", "is_named"), [("ProtocolError", False), ("CantTell", False), ("KeyError", True)])
+def test_only_a_foreign_error_is_named_by_its_class(error, is_named):
+    entries = changed(accepted_run(), "test.close", outcome="failed", error=error, reason="because")
+    assert (error in the_test(judged(entries))[1]) == is_named
