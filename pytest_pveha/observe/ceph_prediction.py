@@ -140,7 +140,7 @@ class Prediction:
             ("unreadable", self.unreadable),
             ("inactive", tuple(pg for pg in self.inactive if pg not in self.unreadable)),
             ("active+undersized", self.undersized),
-            ("that cannot be told", self.unsure),
+            ("in an unknown state", self.unsure),
         )
 
 
@@ -236,13 +236,13 @@ def _lacks(ceph: CephMap, pool: Pool, usable: frozenset[int]) -> str:
     """Say why these OSDs cannot have all copies of the pool; empty if they can."""
     rule = ceph.rules.get(pool.rule)
     if rule is None:
-        return f"pool {pool.name}: its rule {pool.rule} is not told"
+        return f"Ceph doesn't list rule {pool.rule} of pool {pool.name}"
     places = room_for(rule, pool.size, ceph.places, usable)
     if places >= pool.size:
         return ""
     return (
-        f"pool {pool.name}: rule {rule.name} finds {places} of {pool.size} places, one in a {rule.failure_domain}: it "
-        f"stays undersized"
+        f"pool {pool.name} stays undersized: with one copy per {rule.failure_domain}, {rule.name} can place only "
+        f"{places} of {pool.size}"
     )
 
 

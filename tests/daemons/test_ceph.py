@@ -137,7 +137,7 @@ def test_a_host(filled: CephCluster, real_ceph: CephCluster) -> None:
     told = without(look(real_ceph), real_ceph.osds_of("ceph3"))
     assert len(told.undersized) == PGS + 1
     assert (told.inactive, told.clean_again) == ((), False)
-    assert "finds 2 of 3 places, one in a host" in told.in_words
+    assert "can place only 2 of 3" in told.in_words
     lose(real_ceph, *real_ceph.osds_of("ceph3"))
     eventually(lambda: agrees(real_ceph, told), within=SETTLES, what="all are undersized")
     eventually(lambda: look(real_ceph).osd_map.osds[4].in_ is False, within=SETTLES, what="they are marked out")

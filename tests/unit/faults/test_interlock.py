@@ -77,7 +77,7 @@ LEFT = Prediction(
     inactive=(),
     unreadable=(),
     unsure=(),
-    no_place=("pool vmdata: rule replicated_rule finds 2 of 3 places, one in a host: it stays undersized",),
+    no_place=("pool vmdata stays undersized: with one copy per host, replicated_rule can place only 2 of 3",),
     stays_in=frozenset(),
     rebuild_bytes=0,
     receivers=0,
@@ -876,3 +876,12 @@ def test_each_newer_kind_is_allowed_and_sees_harm() -> None:
     for state, wish, standing, harm in told:
         assert harm in would_harm_further(state, wish, standing)
         assert objections(state, wish, standing) != []
+
+
+@pytest.mark.parametrize("prediction", [None, replace(LEFT, unsure=("1.2",))])
+def test_unknown_copies_refuse_a_second_fault_without_blaming_the_site(prediction):
+    site = replace(HEALTHY, ceph=replace(CEPH, clean=False, pgs=EVENTFUL, prediction=prediction))
+    first, second = (Reach(frozenset(), costs_membership=False, ceph=CephLoss(osds=frozenset({n}))) for n in (0, 1))
+    found = codes(objections(site, second, [first]))
+    assert "ceph-copies-unknown" in found
+    assert "ceph-last-copies" not in found

@@ -9,9 +9,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from fake_site import ManualClock, fake_observer
 from hypothesis import given
 from hypothesis import strategies as st
 
+from pytest_pveha.faults.fault import CephLoss, Reach
+from pytest_pveha.faults.safety.objections import data
 from pytest_pveha.handles.ceph.maps import (
     CrushPlace,
     CrushRule,
@@ -101,8 +104,8 @@ def test_what_really_happened_was_to_be_foreseen() -> None:
     told = without(whole, [4, 5])
     assert {pg.id for pg in whole.pgs} == set(told.undersized)
     assert told.no_place == (
-        "pool vmdata: rule replicated_rule finds 2 of 3 places, one in a host: it stays undersized",
-        "pool device_health_metrics: rule replicated_rule finds 2 of 3 places, one in a host: it stays undersized",
+        "pool vmdata stays undersized: with one copy per host, replicated_rule can place only 2 of 3",
+        "pool device_health_metrics stays undersized: with one copy per host, replicated_rule can place only 2 of 3",
     )
     # then osd.0 had been marked out, and of the host's two only one followed it: three quarters must stay in
     assert without(host, []).osds == frozenset()
@@ -228,7 +231,9 @@ def test_a_rule_that_takes_twice() -> None:
     assert [places_for(ceph, 4, usable, *rooms) for usable in (range(6), (0, 2, 3), (0, 1), (4, 5))] == [4, 3, 2, 0]
     assert CrushRule(1, "stretch_rule", tuple(rooms)).failure_domain == "host"
     found = without(replace(ceph, rules={0: CrushRule(0, "stretch_rule", tuple(rooms))}), [0])
-    assert found.no_place == ("pool vmdata: rule stretch_rule finds 3 of 4 places, one in a host: it stays undersized",)
+    assert found.no_place == (
+        "pool vmdata stays undersized: with one copy per host, stretch_rule can place only 3 of 4",
+    )
 
 
 def test_a_copy_on_flash_and_the_others_on_disks() -> None:
@@ -283,3 +288,18 @@ def test_maps_that_do_not_fit_together_are_told() -> None:
     assert replace(whole, places={}).gaps[0] == "osd.0 is not in `osd tree`"
     assert replace(whole, stored={}).gaps[0].startswith("pool ")
     assert "31 of 32 placement groups of pool vmdata are told" in replace(whole, pgs=whole.pgs[1:]).gaps
+
+
+@pytest.mark.parametrize(
+    ("state", "lasts", "waited", "serves"),
+    [("peering", 4, 4, True), ("stale+active+clean", 600, 45, None), ("active+recovering", 600, 0, None)],
+)
+def test_the_interlock_waits_a_while_for_groups_that_our_own_fault_unsettles(monkeypatch, state, lasts, waited, serves):
+    ceph, clock = recorded("one down"), ManualClock(0)
+    changing = replace(ceph, pgs=tuple(replace(pg, state=state) for pg in ceph.pgs))
+    monkeypatch.setattr(data, "read", lambda *_: changing if clock.seconds < lasts else ceph)
+    observer = fake_observer(clock=clock)
+    monkeypatch.setattr(observer, "look", lambda: None)
+    reach = Reach(frozenset(), ceph=CephLoss(degraded=True))
+    maps = data.CephSurvey(observer, None, reach)._steady_maps(reach, (0,))
+    assert (clock.seconds, without(maps, [0]).serves) == (waited, serves)
