@@ -172,16 +172,19 @@ fi
 endef
 
 # --no-compile: Python compiles the modules that it imports, which are few of those installed.
+# pip uses one CPU, so our own files are compiled meanwhile. If that fails, they are compiled when they are imported.
 $(VENV)/run.stamp: requirements.lock pyproject.toml
 	$(MAKE_VENV)
 	@echo "installing requirements.lock"
-	@$(PIP) install --no-compile --require-hashes -r requirements.lock
+	@$(BIN)/python -m compileall -qq pytest_pveha & \
+	$(PIP) install --no-compile --require-hashes -r requirements.lock; status=$$?; wait; exit $$status
 	@$(PIP) install --no-compile --no-deps --no-build-isolation --editable .
 	@touch $@
 
 $(VENV)/dev.stamp: requirements-dev.lock $(VENV)/run.stamp
 	@echo "installing requirements-dev.lock"
-	@$(PIP) install --no-compile --require-hashes -r requirements-dev.lock
+	@$(BIN)/python tests/precompile.py & \
+	$(PIP) install --no-compile --require-hashes -r requirements-dev.lock; status=$$?; wait; exit $$status
 	@touch $@
 
 # --- upkeep -----------------------------------------------------------------------------------------------------
