@@ -67,7 +67,8 @@ ADDRESS_UNKNOWN: Final = _reason(
 NETWORK_NOT_FILLED: Final = _reason(
     "network-not-filled",
     "the nodes can't send each other enough traffic to fill the network",
-    "Allow SSH between the nodes on that network, and measure its throughput with `iperf3`",
+    "Check SSH between the nodes on that network, and measure its throughput with `iperf3`. To leave this test out, "
+    "remove `saturation` from consent.faults",
 )
 
 # --- the inventory and the test
