@@ -136,7 +136,8 @@ class Progress:
             text = f"{verdict:<8}  {result_line.name(test['id'])}{f': {said}' if said else ''}"
             self.prose(text, colour(caveats.shown(test)), indent=len("accepted  "))
         elif verdict == "accepted":
-            self.line(f"  accepted: {said}" if said else "  accepted")
+            separator = " " if warned and not figure else ": "
+            self.line(f"  accepted{separator}{said}" if said else "  accepted")
 
     def end(self) -> None:
         """Note that the last test is over."""

@@ -128,6 +128,8 @@ def test_a_log_has_the_verdict_of_a_test_that_measures_nothing() -> None:
     screen = Screen(isatty=False)
     progress(screen).result(judged("accepted"))
     assert screen.lines[-1] == "  accepted"
+    progress(screen).result({**judged("accepted"), "findings": [{"level": "warning", "code": "softdog"}]})
+    assert screen.lines[-1] == "  accepted with a warning"
 
 
 def test_a_log_has_a_line_for_a_test_and_one_for_what_it_breaks() -> None:
