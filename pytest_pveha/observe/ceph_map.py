@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterable
 from contextlib import ExitStack
 from typing import TypeVar
 
+from pytest_pveha.clock import Instant
 from pytest_pveha.errors import ProtocolError, SiteError
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ceph.status import CephStatus
@@ -58,6 +59,11 @@ def told_by(observer: Observer, ask: Callable[[Node], T], but: Iterable[str] = (
             memory.heard(node.name, answered=True)
             return answer
     raise SiteError(f"no node could say how Ceph is: {'; '.join(trouble)[:400]}")
+
+
+def dated(observer: Observer, ask: Callable[[Node], T]) -> tuple[Instant, T]:
+    """As ``told_by``, with the moment at which the answering node was asked. Others may have timed out before it."""
+    return told_by(observer, lambda node: (observer.site.clock.now(), ask(node)))
 
 
 def _lost(observer: Observer, node: Node) -> bool:

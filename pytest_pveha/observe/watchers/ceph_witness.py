@@ -9,9 +9,8 @@ from pytest_pveha.clock import SECOND, Instant
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ceph.status import CephStatus, whole
-from pytest_pveha.observe import ceph_map
 from pytest_pveha.observe.ceph import COPIES, LOST
-from pytest_pveha.observe.ceph_map import ASK, told_by
+from pytest_pveha.observe.ceph_map import ASK, dated
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.watchers.canary_writes import REBUILDING
 from pytest_pveha.observe.watchers.streaks import Streaks
@@ -62,12 +61,14 @@ class CephWitness:
     def _read(self) -> None:
         asked = self._clock.now()
         try:
-            status = ceph_map.status(self._observer)
+            as_of, status = dated(self._observer, lambda node: shell.status(node, self._clock.deadline(ASK)))
         except SiteError:
             self._streaks.add("ceph", "bad", asked.mono, self._clock.now().mono)
             self._due = self._clock.now().mono + EVERY
             return
-        self._note(status, asked, self._clock.now())
+        answered = self._clock.now()
+        self._observer.ceph_memory.saw_map(status.epoch, as_of.mono, answered.mono)
+        self._note(status, as_of, answered)
         if asked.mono >= self._map_due:
             self._map_due = asked.mono + MAP_EVERY
             self._note_osds()
@@ -109,11 +110,10 @@ class CephWitness:
             self._observer.note("ceph/lacking", str(status.degraded + status.misplaced), asked, answered, "ceph")
 
     def _note_osds(self) -> None:
-        asked = self._clock.now()
         try:
-            known = told_by(self._observer, lambda node: shell.osd_map(node, self._clock.deadline(ASK))).osds
+            asked, osd_map = dated(self._observer, lambda node: shell.osd_map(node, self._clock.deadline(ASK)))
         except SiteError:
             return
-        for number, osd in sorted(known.items()):
+        for number, osd in sorted(osd_map.osds.items()):
             word = f"up since {osd.up_from}" if osd.up else "down"
             self._observer.note(f"osd/{number}", word, asked, self._clock.now(), "ceph")

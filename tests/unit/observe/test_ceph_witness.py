@@ -3,6 +3,8 @@
 import pytest
 
 from pytest_pveha.clock import SECOND
+from pytest_pveha.errors import ProtocolError
+from pytest_pveha.handles.ceph import shell as ceph
 from pytest_pveha.observe.answer import no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
@@ -32,3 +34,24 @@ def test_a_change_during_a_wait_is_timed_closely(wait):
     _, change = (line for line in lines if line.get("what") == "ceph/in")
     assert change["high"] - change["low"] <= 3 * SECOND
     assert observer.glances == []
+
+
+def test_an_answer_dates_from_the_question_to_the_node_that_gave_it(monkeypatch):
+    """While the mons elect a leader, the first node's question times out. That time doesn't widen the bounds."""
+    played, lines, status = Played(ceph={}), [], ceph.status
+
+    def hangs_on_the_first_node(node, deadline):
+        if node.name == played.site.nodes.names[0]:
+            played.site.clock.sleep(10)
+            raise ProtocolError("no answer")
+        return status(node, deadline)
+
+    monkeypatch.setattr(ceph, "status", hangs_on_the_first_node)
+    observer = Observer(played.site, lambda kind, data: lines.append(data))
+    observer.add_listener(CephWitness(observer))
+    observer.look()
+    shell(played.gate, "ceph osd out 2")
+    observer.pause(3)
+
+    _, change = (line for line in lines if line.get("what") == "ceph/in")
+    assert change["high"] - change["low"] <= 3 * SECOND
