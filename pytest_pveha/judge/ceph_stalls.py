@@ -136,7 +136,7 @@ def _until_noticed(test: TestFacts, fault: FaultRecord) -> Stall:
 def _on_inactive_groups(test: TestFacts, of_all_guests: list[Stall]) -> Iterator[Stall]:
     """Yield how long writes may have waited for placement groups to which no canary writes.
 
-    Ceph calls a group inactive late, so the wait may have begun with a stall of all guests just before.
+    Ceph's status lags. If all guests stalled just before it changed, the wait counts from the start of that stall.
     """
     first_fault = min((_in_force(fault)[0] for fault in _injected(test)), default=NEVER)
     for spell in spells_of(test, "ceph/serving", "no", NEVER):

@@ -90,7 +90,7 @@ class CephSurvey(Survey):
         )
 
     def _steady_maps(self, reach: Reach, osds: tuple[int, ...]) -> CephMap | None:
-        """Read the maps. Our own fault makes groups stale and then peer, even just after a clean status: wait."""
+        """Read the maps. If placement groups still peer after our own fault, wait a while for them."""
         deadline = self.site.clock.deadline(STATUS_TIMEOUT)
         maps = self._maps(reach)
         while reach.ceph.degraded and maps and _is_changing(maps, osds) and not deadline.expired():
