@@ -785,6 +785,11 @@ class Took(LineData):
         return bool(self.probe) and self.since <= self.until and len(counted) == len(self.took)
 
 
+INACTIVE_GROUPS = "ceph/inactive"
+"""The ``what`` of a ``Seen`` whose value has the ids of Ceph's inactive placement groups, or is ``NOT_LISTED``."""
+NOT_LISTED = "not listed"
+
+
 @model
 class Seen(LineData):
     """A value changed from ``old`` to ``new`` between two moments. ``old`` is None at the first look."""

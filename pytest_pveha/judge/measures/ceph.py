@@ -5,16 +5,17 @@ This goes by the states of placement groups, not by Ceph's health. Method: docs/
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, Protocol
 
 from pytest_pveha.errors import Inconclusive
-from pytest_pveha.judge.intervals import spells_among, spells_of
+from pytest_pveha.judge.intervals import Spell, spells_among, spells_of
 from pytest_pveha.judge.measured import Measured, between, counted
 from pytest_pveha.judge.records import SECOND, TestFacts, integer, strings
 from pytest_pveha.judge.registry import UNWATCHED, Definition, Measure
 from pytest_pveha.judge.watched import inside
-from pytest_pveha.record.kinds import Samples, Seen
+from pytest_pveha.record.kinds import INACTIVE_GROUPS, NOT_LISTED, Samples, Seen
 
 BLIND: Final = 45 * SECOND
 """What Ceph did in a longer time (ns) without an answer was not seen. Mons take 15 s to elect a leader, and a question
@@ -32,6 +33,7 @@ def judge_unserved(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
     """Return the longest time since the first fault in which Ceph called a placement group inactive.
 
     Writes wait much longer: groups stay active until Ceph notices a loss. ``judge.ceph_stalls`` has that time.
+    While OSDs return one after another, different groups peer in turn, and each is timed by itself.
 
     Raises:
         Inconclusive: Ceph was not asked often enough to tell.
@@ -39,12 +41,31 @@ def judge_unserved(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
     del subject, params
     begin, until = _watched(test)
     spells = [spell for spell in spells_of(test, "ceph/serving", "no", until) if spell.end[1] >= begin]
+    if any(seen.new != NOT_LISTED for seen in test.told(INACTIVE_GROUPS)):
+        return _longest_of_one_group(test, spells, begin, until)
     worst = max(spells, key=lambda spell: spell.possibly[1] - max(begin, spell.possibly[0]), default=None)
     if worst is None:
         return between(0, 0)
     surely, possibly = worst.surely, worst.possibly
     least = max(0, surely[1] - max(begin, surely[0]))
     return between(least, max(least, possibly[1] - max(begin, possibly[0])))
+
+
+def _longest_of_one_group(test: TestFacts, outages: list[Spell], begin: int, until: int) -> Measured:
+    """Return the longest time for which the same group was inactive. While none is listed, any may be inactive."""
+    lists_with_group: dict[str, set[str]] = defaultdict(set)
+    for listed in {seen.new for seen in test.told(INACTIVE_GROUPS)} - {NOT_LISTED}:
+        for group in listed.split():
+            lists_with_group[group].add(listed)
+
+    unlisted = spells_of(test, INACTIVE_GROUPS, NOT_LISTED, until)
+    sure, possible = list(unlisted), list(unlisted)
+    for lists in set(map(frozenset, lists_with_group.values())):
+        sure += spells_among(test, INACTIVE_GROUPS, lists, until)
+        possible += spells_among(test, INACTIVE_GROUPS, lists | {NOT_LISTED}, until)
+    least = max((overlap(spell.surely, outage.surely, begin) for spell in sure for outage in outages), default=0)
+    most = max((overlap(spell.possibly, outage.possibly, begin) for spell in possible for outage in outages), default=0)
+    return between(least, max(least, most))
 
 
 @Definition(

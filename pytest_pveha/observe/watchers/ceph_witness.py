@@ -8,12 +8,13 @@ from __future__ import annotations
 from pytest_pveha.clock import SECOND, Instant
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.ceph import shell
-from pytest_pveha.handles.ceph.status import CephStatus, whole
+from pytest_pveha.handles.ceph.status import CephStatus, serves, whole
 from pytest_pveha.observe.ceph import COPIES, LOST
 from pytest_pveha.observe.ceph_map import ASK, dated
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.watchers.canary_writes import REBUILDING
 from pytest_pveha.observe.watchers.streaks import Streaks
+from pytest_pveha.record.kinds import INACTIVE_GROUPS, NOT_LISTED
 
 EVERY = 2 * SECOND
 """Nanoseconds between two questions."""
@@ -40,6 +41,8 @@ class CephWitness:
         self._streaks = Streaks(observer.write, EVERY)
         self._due = self._map_due = 0
         self._asking = False
+        self._osds_up: list[int] = []
+        """How many OSDs were up at each look since all placement groups last served."""
         observer.afresh("ceph/", "osd/")
         self._streaks.expect("ceph")
         observer.glances.append(self._ask)
@@ -69,6 +72,8 @@ class CephWitness:
         answered = self._clock.now()
         self._observer.ceph_memory.saw_map(status.epoch, as_of.mono, answered.mono)
         self._note(status, as_of, answered)
+        if status.told_all:
+            self._note_inactive_groups(status, as_of, answered)
         if asked.mono >= self._map_due:
             self._map_due = asked.mono + MAP_EVERY
             self._note_osds()
@@ -108,6 +113,27 @@ class CephWitness:
             self._observer.note(what, value, asked, answered, "ceph")
         if copying and asked.mono >= self._map_due:  # the count changes at every look
             self._observer.note("ceph/lacking", str(status.degraded + status.misplaced), asked, answered, "ceph")
+
+    def _note_inactive_groups(self, status: CephStatus, asked: Instant, answered: Instant) -> None:
+        """Name the inactive groups if an OSD has returned while some were inactive, because others then peer too.
+
+        The list isn't asked for otherwise: it is long, and the question hangs while Ceph has no manager.
+        """
+        if status.inactive:
+            self._osds_up.append(status.osds_up)
+        else:
+            self._osds_up.clear()
+        if status.osds_up <= min(self._osds_up, default=status.osds_up):
+            self._observer.note(INACTIVE_GROUPS, NOT_LISTED, asked, answered, "ceph")
+            return
+        try:
+            asked, groups = dated(self._observer, lambda node: shell.pgs(node, self._clock.deadline(ASK)))
+        except SiteError:
+            groups = ()
+        inactive = NOT_LISTED
+        if len(groups) == sum(status.pgs.values()):
+            inactive = " ".join(sorted(group.id for group in groups if not serves(group.state)))
+        self._observer.note(INACTIVE_GROUPS, inactive, asked, self._clock.now(), "ceph")
 
     def _note_osds(self) -> None:
         try:

@@ -78,6 +78,29 @@ def test_of_several_outages_the_longest_counts() -> None:
     assert of(ceph.judge_unserved, *rows) == (28, 32)
 
 
+@pytest.mark.parametrize(
+    ("lists", "bounds"),
+    [
+        pytest.param(["1.1", "1.2", "1.3", "1.4", "1.5"], (8, 22), id="groups-peer-in-turn"),
+        pytest.param(["1.1", "1.1 1.2", "1.1 1.3", "1.1", "1.5"], (38, 52), id="one-group-is-stuck"),
+        pytest.param(["1.1", "1.10", "1.1", "1.10", "1.1"], (8, 22), id="a-group-serves-between"),
+        pytest.param(["", "1.2", "not listed", "1.4", "1.4"], (18, 32), id="a-list-is-missing"),
+    ],
+)
+def test_listed_groups_are_timed_one_by_one(lists, bounds):
+    """Some group is inactive for a minute, while an OSD returns every ten seconds."""
+    outage = noted("ceph/serving", (-10, "yes"), (10, "no"), (70, "yes"))
+    returns = zip(range(20, 70, 10), lists, strict=True)
+    groups = noted("ceph/inactive", (-10, "not listed"), *returns, (70, "not listed"))
+    assert of(ceph.judge_unserved, *outage, *groups) == bounds
+
+
+def test_an_outage_counts_until_the_osd_returns_that_ends_it():
+    outage = noted("ceph/serving", (-10, "yes"), (10, "no"), (104, "yes"))
+    groups = noted("ceph/inactive", (-10, "not listed"), (100, "1.1"), (104, "not listed"))
+    assert of(ceph.judge_unserved, *outage, *groups) == (88, 96)
+
+
 def test_what_was_so_before_the_fault_is_not_its_doing() -> None:
     """Of an outage that goes on since before, the part after the fault counts; one that was over by then does not."""
     assert of(ceph.judge_unserved, *noted("ceph/serving", (-10, "no"), (12, "yes"))) == (10, 12)

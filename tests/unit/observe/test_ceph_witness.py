@@ -1,10 +1,13 @@
 """Ceph is asked every two seconds, whatever the run waits for."""
 
+from dataclasses import replace
+
 import pytest
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.ceph import shell as ceph
+from pytest_pveha.handles.ceph.maps import Pg
 from pytest_pveha.observe.answer import no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
@@ -55,3 +58,25 @@ def test_an_answer_dates_from_the_question_to_the_node_that_gave_it(monkeypatch)
 
     _, change = (line for line in lines if line.get("what") == "ceph/in")
     assert change["high"] - change["low"] <= 3 * SECOND
+
+
+@pytest.mark.parametrize(
+    ("osds_up", "listed", "noted"),
+    [
+        pytest.param([4, 5], ["active", "peering"], ["not listed", "1.1"], id="an-osd-returns"),
+        pytest.param([5, 4], ["active", "peering"], ["not listed"], id="an-osd-is-lost"),
+        pytest.param([4, 5], ["active"], ["not listed"], id="the-list-lacks-a-group"),
+    ],
+)
+def test_inactive_groups_are_named_once_an_osd_returns(monkeypatch, osds_up, listed, noted):
+    played, lines = Played(ceph={}), []
+    peering = replace(played.site.ceph.status(), pgs={"active": 1, "peering": 1}, expected=2)
+    groups = tuple(Pg(f"1.{number}", state, (), ()) for number, state in enumerate(listed))
+    monkeypatch.setattr(ceph, "pgs", lambda *_: groups)
+    observer = Observer(played.site, lambda kind, data: lines.append(data))
+    observer.add_listener(CephWitness(observer))
+    for count in osds_up:
+        monkeypatch.setattr(ceph, "status", lambda *_, count=count: replace(peering, osds_up=count))
+        observer.pause(5)
+
+    assert [line["new"] for line in lines if line.get("what") == "ceph/inactive"] == noted
