@@ -43,6 +43,9 @@ UNSET = Unset()
 LIVE = 10.0
 """Seconds a VM may be away in a live migration: 0.03 to 0.15 were measured, and a restart takes longer than this."""
 
+PEERING = 30
+"""Seconds in which Ceph's placement groups must serve again after OSDs are lost or return."""
+
 WITHOUT_QUORUM = 1200
 """Seconds for which plans expect guests to be down if resets cost the cluster its quorum, and nodes must boot."""
 
@@ -72,6 +75,9 @@ class Objectives:
         self.live = Live("live", self.rto.by_tier)
         self.rpo = Objective("rpo", {name: tier.rpo for name, tier in tiers.items()})
         self.write_stall = Objective("write_stall", {name: tier.write_stall for name, tier in tiers.items()})
+        self.peering = PEERING
+        self.peering_with_election = max(PEERING, min(self.write_stall.by_tier.values(), default=0))
+        """For the return of a host. Its mon may start elections, which delay both the peering and Ceph's answers."""
         self.slowdown, self.rebuild_slowdown = (
             value if key in block.model_fields_set else Default(value)
             for key, value in (("slowdown", block.slowdown), ("rebuild_slowdown", block.rebuild_slowdown))

@@ -13,9 +13,6 @@ from pytest_pveha.judge import (
     write_stall,
 )
 
-PEERING = 30
-"""Seconds in which placement groups must be served again after OSDs are lost or return."""
-
 
 @pytest.mark.roles("other", "crm-master")
 @pytest.mark.needs(ceph=True, losses=1, target="osds")
@@ -26,7 +23,8 @@ def test_ceph_survives_the_loss_of_a_host(victim, power_loss, guests, run, objec
     run.claim(write_stall(power_loss.spared), at_most=objectives.write_stall)
     run.claim(lost_writes(guests), at_most=0)
     run.claim(answer_slowdown(guests), at_most=objectives.slowdown)
-    run.claim(unserved(), at_most=PEERING)
+    run.claim(unserved(before_repair=True), at_most=objectives.peering)
+    run.claim(unserved(), at_most=objectives.peering_with_election)
     run.claim(unreadable_data(), none=True)
     run.claim(full_ratios(), none=True)
     run.claim(flaps(osds), none=True)

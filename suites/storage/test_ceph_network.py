@@ -15,9 +15,6 @@ from pytest_pveha.judge import (
 from pytest_pveha.observe import ceph as ceph_state
 from pytest_pveha.observe import ha
 
-PEERING = 30
-"""Seconds in which placement groups must be served again after OSDs are lost or return."""
-
 
 @pytest.mark.destructive(
     blast="one node's OSDs; on the public network its guests' disks", expected="3 min", breaks=("ceph-network-cut",)
@@ -39,8 +36,9 @@ def test_network_of_one_host(victim, network, ceph, guests, faults, run, objecti
 
     run.claim(write_stall(spared), at_most=objectives.write_stall)
     run.claim(lost_writes(guests), at_most=0)
-    run.claim(unserved(), at_most=PEERING)
-    run.claim(silent_health(), at_most=PEERING)
+    run.claim(unserved(before_repair=True), at_most=objectives.peering)
+    run.claim(unserved(), at_most=objectives.peering_with_election)
+    run.claim(silent_health(), at_most=objectives.peering)
     run.claim(unreadable_data(), none=True)
     run.claim(full_ratios(), none=True)
     run.claim(flaps(osds), none=True)

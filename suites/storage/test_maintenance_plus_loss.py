@@ -6,9 +6,6 @@ from pytest_pveha.judge import full_ratios, unreadable_data, unserved, write_sta
 from pytest_pveha.observe import ceph as ceph_state
 from pytest_pveha.observe import ha
 
-PEERING = 30
-"""Seconds in which placement groups must be served again after OSDs are lost or return."""
-
 
 @pytest.mark.destructive(
     blast="two nodes and their guests", expected="90 min", breaks=("noout", "clean-power-off", "power-cut")
@@ -37,6 +34,7 @@ def test_loss_while_a_node_is_off_for_work(victim, ceph, nodes, guests, faults, 
     run.expect(ha.answering(guests))
 
     run.claim(write_stall(guests), at_most=objectives.write_stall)
-    run.claim(unserved(), at_most=PEERING)
+    run.claim(unserved(before_repair=True), at_most=objectives.peering)
+    run.claim(unserved(), at_most=objectives.peering_with_election)
     run.claim(unreadable_data(), none=True)
     run.claim(full_ratios(), none=True)

@@ -21,9 +21,6 @@ from pytest_pveha.judge import (
 from pytest_pveha.observe import ceph as ceph_state
 from pytest_pveha.observe import ha
 
-PEERING = 30
-"""Seconds in which placement groups must be served again after an OSD is lost or returns."""
-
 
 @pytest.mark.destructive(blast="one OSD", expected="1 min 30 s", breaks=("osd-killed",))
 @pytest.mark.roles("other")
@@ -41,7 +38,7 @@ def test_killed_osd_comes_back(victim, ceph, guests, faults, run, objectives):
 
     run.claim(write_stall(guests), at_most=objectives.write_stall)
     run.claim(lost_writes(guests), at_most=0)
-    run.claim(unserved(), at_most=PEERING)
+    run.claim(unserved(), at_most=objectives.peering)
     run.claim(unreadable_data(), none=True)
     run.claim(full_ratios(), none=True)
     run.claim(flaps([osd]), none=True)
@@ -67,7 +64,7 @@ def test_rebuild_starts(victim, ceph, guests, faults, run, objectives):
     run.claim(write_stall(guests), at_most=objectives.write_stall)
     run.claim(lost_writes(guests), at_most=0)
     run.claim(rebuilt(loss.nothing_to_copy), none=True)
-    run.claim(unserved(), at_most=PEERING)
+    run.claim(unserved(), at_most=objectives.peering)
     run.claim(unreadable_data(), none=True)
     run.claim(full_ratios(), none=True)
     run.claim(flaps([osd]), none=True)
@@ -105,7 +102,7 @@ def test_lost_osd_is_rebuilt(victim, ceph, guests, faults, run, objectives):
     run.claim(answer_slowdown(guests), at_most=objectives.slowdown)
     run.claim(lost_writes(guests), at_most=0)
     run.claim(rebuilt(loss.unproven), none=True)
-    run.claim(unserved(), at_most=PEERING)
+    run.claim(unserved(), at_most=objectives.peering)
     run.claim(unreadable_data(), none=True)
     run.claim(full_ratios(), none=True)
     run.claim(flaps([osd]), none=True)

@@ -38,9 +38,12 @@ def judge_unserved(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
     Raises:
         Inconclusive: Ceph was not asked often enough to tell.
     """
-    del subject, params
+    del subject
     begin, until = _watched(test)
     spells = [spell for spell in spells_of(test, "ceph/serving", "no", until) if spell.end[1] >= begin]
+    if params.get("before_repair"):
+        last_fault = max((fault for fault in test.faults if not fault.trial), key=lambda fault: fault.before or 0)
+        spells = [spell for spell in spells if spell.begin[1] <= (last_fault.heal_at or until)]
     if any(seen.new != NOT_LISTED for seen in test.told(INACTIVE_GROUPS)):
         return _longest_of_one_group(test, spells, begin, until)
     worst = max(spells, key=lambda spell: spell.possibly[1] - max(begin, spell.possibly[0]), default=None)
@@ -75,8 +78,14 @@ def _longest_of_one_group(test: TestFacts, outages: list[Spell], begin: int, unt
     above="Ceph served no data from some placement groups for {value}, so disks hung (objective: {objective})",
     remedy="Check size and min_size of the pools, their failure domain, and osd_heartbeat_grace",
 )
-def unserved() -> Measure:
-    """The longest time in which Ceph called a placement group inactive, in seconds. Writes wait longer than that."""
+def unserved(*, before_repair: bool = False) -> Measure:
+    """The longest time in which Ceph called a placement group inactive, in seconds. Writes wait longer than that.
+
+    Args:
+        before_repair: count only the times that began before the repair of the test's last fault.
+    """
+    if before_repair:
+        return Measure(params={"before_repair": True}, subject="Ceph during the fault")
     return Measure(subject="Ceph")
 
 

@@ -101,6 +101,14 @@ def test_an_outage_counts_until_the_osd_returns_that_ends_it():
     assert of(ceph.judge_unserved, *outage, *groups) == (88, 96)
 
 
+@pytest.mark.parametrize(("repaired", "bounds"), [(40, (4, 8)), (60, (28, 32))])
+def test_outages_that_begin_after_the_repair_can_be_left_out(repaired, bounds):
+    test = facts(asked(), *noted("ceph/serving", (-10, "yes"), (10, "no"), (16, "yes"), (50, "no"), (80, "yes")))
+    test.faults[0].heal_at = ns(repaired)
+    found = ceph.judge_unserved(test, "Ceph", ceph.unserved(before_repair=True).params)
+    assert (found.low, found.high) == bounds
+
+
 def test_what_was_so_before_the_fault_is_not_its_doing() -> None:
     """Of an outage that goes on since before, the part after the fault counts; one that was over by then does not."""
     assert of(ceph.judge_unserved, *noted("ceph/serving", (-10, "no"), (12, "yes"))) == (10, 12)
