@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Iterator
+from itertools import chain, repeat
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -91,15 +92,14 @@ def lines(page: Document) -> Iterator[str]:
         yield from (f"{'':<19}{line}" for line in (figure, note) if line)
     for table in (table for table in page.tables if not table.background):
         yield from ("", table.title)
+        columns = [column.lower() for column in list(table.columns)[1:]]
+        width = max(map(len, columns), default=0)
         for first, *cells in table.rows[:_MOST_ROWS]:
             yield f"  {first}"
-            told = zip(list(table.columns)[1:], cells, strict=True)
-            yield from (f"      {column.lower():<14} {_in_one_line(cell)}" for column, cell in told if cell)
+            for column, cell in zip(columns, cells, strict=True):
+                for label, line in zip(chain([column], repeat("")), cell.splitlines(), strict=False):
+                    yield f"      {label:<{width}}  {line}"
         if len(table.rows) > _MOST_ROWS:
             yield f"  and {len(table.rows) - _MOST_ROWS} more"
     yield from ("", "Before you sign", *(f"  {note}" for note in page.notes))
     yield from ("", f"verdict: {page.verdict.upper()}. {page.lead}")
-
-
-def _in_one_line(cell: str) -> str:
-    return cell.replace(".\n", ". ").replace("\n", "; ")
