@@ -17,7 +17,7 @@ from pytest_pveha.judge.records import dicts, mapping, text
 from pytest_pveha.judge.requirements import is_named
 from pytest_pveha.report.words import role
 from pytest_pveha.selection.waivers import PACKAGE, waives
-from pytest_pveha.terms.left_out import RULED_OUT, UNPROVABLE
+from pytest_pveha.terms.left_out import NOT_CONTINUED, RULED_OUT, UNPROVABLE
 from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, UNCOUNTED
 
 FAILED: Final = ("dirty", "rejected")
@@ -164,7 +164,8 @@ def _gather(runs: Sequence[Source]) -> tuple[dict[str, list[Result]], dict[str, 
         outside = listed.pop("not_applicable")
         applying = {name: why for rows in listed.values() for name, why in rows.items()}
         functions = set(map(function, applying))
-        absent |= applying
+        explained_earlier = absent.keys() & _not_continued(run)
+        absent |= {name: why for name, why in applying.items() if name not in explained_earlier}
         # a test for which the inventory has no target is listed with a placeholder
         whole = {function(name): why for name, why in outside.items() if role(name) in ("", "NOTSET")}
         outside |= {name: whole[function(name)] for name in (*results, *absent) if function(name) in whole}
@@ -181,6 +182,13 @@ def _gather(runs: Sequence[Source]) -> tuple[dict[str, list[Result]], dict[str, 
             elif name not in results and (name not in outside or RULED_OUT.name in codes):
                 ruled_out[name] = result.test["reason"]
     return results, ruled_out | excused, absent
+
+
+def _not_continued(run: Source) -> Iterator[str]:
+    """Yield the tests that the run left out because it only continued another one."""
+    for row in dicts(run.opened.get("not_selected")):
+        if mapping(row.get("finding")).get("code") == NOT_CONTINUED.name:
+            yield same_id(text(row.get("id")))
 
 
 def _tests(run: Source, known: Mapping[str, object]) -> Iterator[Mapping[str, Any]]:

@@ -592,4 +592,8 @@ class SelectedTests:
                 raise pytest.UsageError(str(refusal(inventory, place, known)))
 
     def _why_omitted(self, test: SuiteTest) -> Finding:
-        return why.DESELECTED() if self.campaign is None else why.NOT_DRAWN("", self._not_drawn.get(test.id, ""))
+        if self.campaign is not None:
+            return why.NOT_DRAWN("", self._not_drawn.get(test.id, ""))
+        if self._rest is not None and test.id not in self._rest:
+            return why.NOT_CONTINUED()
+        return why.DESELECTED()

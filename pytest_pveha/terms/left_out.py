@@ -15,6 +15,9 @@ _SELECT: Final = "To include them, use `pveha run` without -k, -m and paths"
 _AGAIN: Final = "Repeat the same command in the next window"
 
 DESELECTED: Final = _reason("deselected", "left out on the command line", _SELECT)
+NOT_CONTINUED: Final = _reason(
+    "not-continued", "this run only continues an earlier one", "Run `pveha acceptance` to combine their results"
+)
 NOT_DRAWN: Final = _reason("not-drawn", "not drawn", "Run more scenarios, or all tests")
 NOT_COLLECTED: Final = _reason("not-collected", "it could not be collected", "Correct the file, and run again")
 FILE_SKIPPED: Final = _reason("file-skipped", "it was skipped as a whole", "Give the file what it lacks, and run again")
@@ -78,7 +81,7 @@ NOT_SELECTED: Final = frozenset(
     code.name
     for code in (
         *(DESELECTED, NOT_DRAWN, NOT_COLLECTED, FILE_SKIPPED, OUTSIDE_SCOPE, OUTSIDE_PRESET, OTHER_NODE),
-        *(NODE_NOT_GRANTED, LATER, TOO_LONG, IN_NO_NIGHT),
+        *(NOT_CONTINUED, NODE_NOT_GRANTED, LATER, TOO_LONG, IN_NO_NIGHT),
     )
 )
 """The codes of tests whose absence makes a run partial."""

@@ -15,6 +15,7 @@ from warm_start import run_pytest
 from whole_run import ROOT, Outcome, Place
 
 from pytest_pveha.record.kinds import Foreseen
+from pytest_pveha.terms.left_out import NOT_CONTINUED
 from tests.mutants.sites import SITES, guests_on
 from tests.proof import in_turn
 
@@ -116,6 +117,7 @@ def test_a_missed_objective_stops_nothing_and_an_ended_run_is_continued() -> Non
         typed = [word for word in shlex.split(line)[1:] if word != "-x"]
         second = whole_run.run(inventory, here, *typed[typed.index("-k") :])
     assert result(first, "test_killed[vm:101]")["verdict"] == "accepted"
+    assert NOT_CONTINUED().text in second.output
     ran = {test["id"].rpartition("::")[2]: test["verdict"] for test in second.verdict["tests"]}
     assert {name: verdict for name, verdict in ran.items() if verdict != "not applicable" and name != "gate"} == {
         "test_killed[vm:102]": "rejected",

@@ -177,6 +177,13 @@ def test_untested_classics_prevent_acceptance_and_other_tests_make_it_partial(la
     assert record["never_tested"] == [{"id": KILLED, "reason": "preset quick"}]
 
 
+def test_a_continued_run_keeps_the_reason_why_a_test_never_ran(lab):
+    spared = left_out.SPARES_PRODUCTION(mode="spare")
+    lab.run(not_asked=[left_out.row(KILLED, "", spared)])
+    lab.run(not_selected=[left_out.row(KILLED, "", left_out.NOT_CONTINUED())])
+    assert lab.record()["never_tested"] == [{"id": KILLED, "reason": spared.text}]
+
+
 @pytest.mark.parametrize(("why", "verdict"), [(left_out.RULED_OUT, ACCEPTED), (left_out.NOT_APPLICABLE, "not proven")])
 def test_repeating_a_part_keeps_what_the_live_site_ruled_out(lab: Lab, why: Code, verdict: str) -> None:
     """A test that only the inventory excluded is due as soon as a run lists it."""
