@@ -9,8 +9,8 @@ from pytest_pveha.planning.price import STALL
 
 pytestmark = pytest.mark.slow
 
-TRUE_STALLS = {"6ae02348": 97, "aa1236ab": 78, "cbb4f718": 29, "f96ad19e": 9}
-"""The runs cbb4f718 and f96ad19e continue aa1236ab."""
+TRUE_STALLS = {"6ae02348": 97, "aa1236ab": 78, "cbb4f718": 29, "f96ad19e": 9, "18fb7978": 26}
+"""The runs cbb4f718 and f96ad19e continue aa1236ab, and 18fb7978 is the quick preset."""
 UNREPORTED = {"cbb4f718": [1.2, 1.1]}
 """Seconds of the stalls that neither a canary nor Ceph's status showed."""
 
