@@ -55,7 +55,7 @@ def judge_unserved(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
 
 
 def _longest_of_one_group(test: TestFacts, outages: list[Spell], begin: int, until: int) -> Measured:
-    """Return the longest time for which the same group was inactive. While none is listed, any may be inactive."""
+    """Return the longest time for which one group was inactive. Without a list, any group may have been."""
     lists_with_group: dict[str, set[str]] = defaultdict(set)
     for listed in {seen.new for seen in test.told(INACTIVE_GROUPS)} - {NOT_LISTED}:
         for group in listed.split():
