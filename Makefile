@@ -12,7 +12,7 @@ LABS ?= 6
 HANGS := --timeout=600
 unexport PYTHONDONTWRITEBYTECODE  # hundreds of processes would each compile everything again
 
-PYTEST := $(BIN)/pytest -q -W error $(HANGS) -rfEs $(if $(SHARE),--share=$(SHARE))
+PYTEST := $(BIN)/pytest -q -W error -p no:pytest-ansible $(HANGS) -rfEs $(if $(SHARE),--share=$(SHARE))
 SIDE_BY_SIDE := -n $(TESTERS) --dist worksteal
 RETRIED := reports/retried.txt
 
@@ -62,7 +62,7 @@ demo: demo-programs $(VENV)/run.stamp
 	$(BIN)/pveha demo
 
 # A test that needs any other program is skipped without it, and the summary says what to install.
-# mypy uses one CPU for a minute, so it runs beside the tests. What it says comes after them.
+# mypy uses only one CPU, so it runs beside the tests. What it says comes after them.
 test: test-programs lint
 	@said=$$(mktemp); trap 'rm -f $$said' EXIT; trap 'kill $$mypy; exit 130' INT TERM; \
 	$(MAKE) --no-print-directory types >$$said 2>&1 & mypy=$$!; \
@@ -76,8 +76,9 @@ lint: $(VENV)/dev.stamp
 types: $(VENV)/dev.stamp
 	$(BIN)/mypy
 
+# The files run in their order, so the shortest tests come last, and no worker ends long after the others.
 unit: $(VENV)/dev.stamp
-	$(PYTEST) tests $(SIDE_BY_SIDE) -m "not (slow or reference or daemons or proof)"
+	$(PYTEST) tests -n $(TESTERS) --dist loadfile --no-loadscope-reorder -m "not (slow or reference or daemons or proof)"
 
 test-slow: test-programs $(VENV)/dev.stamp
 	$(PYTEST) tests $(SIDE_BY_SIDE) -m "slow and not proof"

@@ -6,6 +6,7 @@ import signal
 import pytest
 import warm_start
 from hypothesis import settings
+from hypothesis.internal.conjecture import providers
 
 pytest_plugins = ["pytester", "ci_options"]
 
@@ -24,6 +25,7 @@ def cold(monkeypatch: pytest.MonkeyPatch) -> None:
 def pytest_collection_finish() -> None:
     """Exclude the collected tests from garbage collection, because they stay until the end."""
     gc.freeze()
+    gc.set_threshold(warm_start.NEW_OBJECTS)
     gc.enable()
 
 
@@ -34,6 +36,9 @@ def pytest_unconfigure() -> None:
 
 settings.register_profile("the same every time", deadline=None, derandomize=True, database=None)
 settings.load_profile("the same every time")
+# Hypothesis would parse all our imported modules for constants to try. That takes seconds in each worker, and the
+# examples would depend on which other tests were collected. It has no setting for this.
+providers.is_local_module_file = lambda path: False
 
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     # a script's background job ignores SIGINT, but our tests send it

@@ -1,23 +1,29 @@
-"""Fill pytest's cache of compiled test files. Otherwise each worker of the first `make test` compiles all of them.
+"""Fill pytest's cache of compiled files. Otherwise each worker of the first `make test` compiles all of them.
 
+pytest compiles plugins as it compiles tests, so it doesn't use Python's cache for our package either.
 The Makefile runs this beside pip, which leaves a CPU idle. pytest has no public way to compile without importing.
 """
 
+import gc
+from multiprocessing import Pool
 from pathlib import Path
 from types import SimpleNamespace
 
 from _pytest.assertion import rewrite
 
+ROOT = Path(__file__).resolve().parents[1]
 
-def precompile(test_file):
-    folder = rewrite.get_cache_dir(test_file)
+
+def precompile(source):
+    folder = rewrite.get_cache_dir(source)
     folder.mkdir(parents=True, exist_ok=True)
-    cached = folder / f"{test_file.stem}{rewrite.PYC_TAIL}"
+    cached = folder / f"{source.stem}{rewrite.PYC_TAIL}"
     if not cached.exists():
-        source_hash, code = rewrite._rewrite_test(test_file, None)
+        source_hash, code = rewrite._rewrite_test(source, None)
         rewrite._write_pyc(SimpleNamespace(trace=print), code, source_hash, cached)
 
 
 if __name__ == "__main__":
-    for path in Path(__file__).resolve().parent.rglob("test_*.py"):
-        precompile(path)
+    sources = [*ROOT.glob("tests/**/test_*.py"), *ROOT.glob("pytest_pveha/**/*.py")]
+    with Pool(2, initializer=gc.disable) as pool:
+        pool.map(precompile, sources, chunksize=20)

@@ -59,6 +59,8 @@ COLD = {"WARM_START": "no"}
 """With this in its or its caller's environment, a process gets a fresh interpreter."""
 LIMIT = 400
 """Real seconds after which a process counts as hanging. No result depends on it."""
+NEW_OBJECTS = 50_000
+"""After so many new objects, Python looks for garbage. Its default suits smaller programs."""
 
 _SHOWS_STACKS = "WARM_START_SHOWS_STACKS_AFTER"
 _ADOPT = 36
@@ -255,6 +257,7 @@ def main() -> None:
     """Import everything, and serve as the first nursery on the standard input."""
     sys.modules["warm_start"] = sys.modules[__name__]  # a pytest that reads our conftest.py imports it again
     signal.pthread_sigmask(signal.SIG_UNBLOCK, _ENDING)  # a caller that starts a supervisor has blocked SIGTERM
+    gc.set_threshold(NEW_OBJECTS)
     for name in WARM:
         import_module(name)
     templates = import_module("pytest_pveha.report.html").templates()

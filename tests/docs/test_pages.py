@@ -134,10 +134,12 @@ def test_every_pveha_command_is_named_in_the_pages() -> None:
     assert {word for word in there if f"pveha {word}" not in text} == set()
 
 
-MACHINE = re.compile(
-    r"(?<![\w.])/(?:work|root|home)/(?!\.\.\.)[\w.-]+"  # somebody's folders
-    r"|\b(?:pypi\.org|pythonhosted\.org|npmjs\.(?:org|com)|deb\.debian\.org|archive\.ubuntu\.com)\b"
-)
+OWN_FOLDER = re.compile(r"/(?<![\w.]/)(?:work|root|home)/(?!\.\.\.)[\w.-]+")
+REGISTRIES = re.compile(r"pypi\.org|pythonhosted\.org|npmjs\.(?:org|com)|deb\.debian\.org|archive\.ubuntu\.com")
+
+
+def machine_names(text: str) -> list[str]:
+    return OWN_FOLDER.findall(text) + REGISTRIES.findall(text)
 
 
 def committed() -> list[Path]:
@@ -161,7 +163,7 @@ def test_no_file_names_a_machine() -> None:
         if path == Path(__file__):
             continue
         text = path.read_text(encoding="utf-8", errors="replace")
-        found += [f"{name(path)}: {hit[0]}" for hit in MACHINE.finditer(text)]
+        found += [f"{name(path)}: {hit}" for hit in machine_names(text)]
     assert found == []
 
 
@@ -177,4 +179,4 @@ def test_no_file_names_a_machine() -> None:
 )
 def test_machine_names_are_found(text: str, hit: bool) -> None:
     """The search sees what it is for, and nothing else."""
-    assert bool(MACHINE.search(text)) == hit
+    assert bool(machine_names(text)) == hit

@@ -133,6 +133,7 @@ def dirty(new_bench: MakeBench) -> tuple[Bench, Result]:
 # --- accepted ----------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_accepted_is_0(outage: tuple[Bench, Result]) -> None:
     """An outage that is survived is accepted, as simulated, with exit code 0; nothing stays behind."""
     bench, result = outage

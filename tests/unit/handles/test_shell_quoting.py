@@ -66,12 +66,13 @@ def handmade(text: str, name: str) -> Iterator[str]:
             for each in (*scope.args.args, *scope.args.kwonlyargs)
             if isinstance(each.annotation, ast.Name) and each.annotation.id == "ShellLine"
         }
-        for node in ast.walk(scope):
+        inside = list(ast.walk(scope))
+        for node in inside:
             if isinstance(node, ast.Assign):
                 for target in node.targets:
                     if isinstance(target, ast.Name):
                         assigned.setdefault(target.id, []).append(node.value)
-        for node in ast.walk(scope):
+        for node in inside:
             if not isinstance(node, ast.Call):
                 continue
             where = f"{name}:{node.lineno}"

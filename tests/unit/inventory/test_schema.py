@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -26,9 +27,14 @@ def plain(text: str) -> Any:
     return json.loads(json.dumps(document.parse(Path("site.yml"), text.encode()).data))
 
 
+@cache
+def validator() -> Draft202012Validator:
+    return Draft202012Validator(json_schema())
+
+
 def complaints(text: str) -> list[str]:
     """Where the schema finds something wrong."""
-    found = Draft202012Validator(json_schema()).iter_errors(plain(text))
+    found = validator().iter_errors(plain(text))
     return sorted(error.json_path for error in found)
 
 

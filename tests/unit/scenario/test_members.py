@@ -22,6 +22,7 @@ from pytest_pveha.scenario import watch as watching
 def test_a_fault_waits_for_members_without_ha(program, was, refused, tmp_path, monkeypatch) -> None:
     """One that ran before the test must respond again; one that was stopped isn't missed."""
     monkeypatch.setattr(watching, "MEMBER_BOOTS", 1.0 if refused else 60.0)
+    monkeypatch.setattr("pytest_pveha.observe.ha.LASTING", 0.3)
     probes = [Probe.model_validate({"command": {"run": (program,)}})]
     member = probed("vm:111", probes, tmp_path)
     service = ClusteredService(("vm:111", "vm:112"), 1, 30, probed("service:web", probes, tmp_path))
