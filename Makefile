@@ -8,6 +8,7 @@ PIP := $(BIN)/python -m pip --disable-pip-version-check --quiet --quiet
 # One more than there are CPUs, because some tests wait. Each of them has to collect all tests.
 TESTERS ?= $(shell expr $$(nproc) + 1)
 LABS ?= 6
+TESTS := tests
 # seconds after which a test that hangs fails, and says where
 HANGS := --timeout=600
 unexport PYTHONDONTWRITEBYTECODE  # hundreds of processes would each compile everything again
@@ -62,10 +63,10 @@ demo: demo-programs $(VENV)/run.stamp
 	$(BIN)/pveha demo
 
 # A test that needs any other program is skipped without it, and the summary says what to install.
-# mypy uses only one CPU, so it runs beside the tests. What it says comes after them.
+# mypy runs beside the tests, mostly while they wait. What it says comes after them.
 test: test-programs lint
 	@said=$$(mktemp); trap 'rm -f $$said' EXIT; trap 'kill $$mypy; exit 130' INT TERM; \
-	$(MAKE) --no-print-directory types >$$said 2>&1 & mypy=$$!; \
+	nice $(MAKE) --no-print-directory types >$$said 2>&1 & mypy=$$!; \
 	$(MAKE) --no-print-directory unit; tests=$$?; \
 	wait $$mypy; types=$$?; cat $$said; exit $$((tests + types))
 
@@ -81,7 +82,7 @@ unit: $(VENV)/dev.stamp
 	$(PYTEST) tests -n $(TESTERS) --dist loadfile --no-loadscope-reorder -m "not (slow or reference or daemons or proof)"
 
 test-slow: test-programs $(VENV)/dev.stamp
-	$(PYTEST) tests $(SIDE_BY_SIDE) -m "slow and not proof"
+	$(PYTEST) $(TESTS) $(SIDE_BY_SIDE) -m "slow and not proof"
 
 test-corpus: $(VENV)/dev.stamp
 	$(PYTEST) tests/corpus $(SIDE_BY_SIDE)

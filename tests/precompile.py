@@ -5,7 +5,6 @@ The Makefile runs this beside pip, which leaves a CPU idle. pytest has no public
 """
 
 import gc
-from multiprocessing import Pool
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -24,6 +23,6 @@ def precompile(source):
 
 
 if __name__ == "__main__":
-    sources = [*ROOT.glob("tests/**/test_*.py"), *ROOT.glob("pytest_pveha/**/*.py")]
-    with Pool(2, initializer=gc.disable) as pool:
-        pool.map(precompile, sources, chunksize=20)
+    gc.disable()
+    for path in (*ROOT.glob("tests/**/test_*.py"), *ROOT.glob("pytest_pveha/**/*.py")):
+        precompile(path)

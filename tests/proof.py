@@ -1,4 +1,4 @@
-"""Chooses the cases that `make proof` plays, and records their results.
+"""Chooses the cases that each target plays, and records the results of `make proof`.
 
 STRIKES=K/N plays every N-th cell from the K-th on. The rows are kept in the folder PROOF_TABLES where that is named.
 """
@@ -31,6 +31,11 @@ def in_turn(cells: Iterable[T], often: Callable[[T], bool]) -> list[Any]:
     everyday = "STRIKES" not in os.environ
     marks = {True: (), False: pytest.mark.proof}
     return [pytest.param(cell, id=str(cell), marks=marks[everyday and often(cell)]) for cell in share(list(cells))]
+
+
+def quick_first(count: int, cases: Sequence[T]) -> list[Any]:
+    """Return the cases as parameters. ``make test`` plays the first ``count``, and ``make test-slow`` the others."""
+    return [*cases[:count], *(pytest.param(case, marks=pytest.mark.slow) for case in cases[count:])]
 
 
 def keep(table: str, rows: Sequence[Mapping[str, Any]], *, of: int) -> None:

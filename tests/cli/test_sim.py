@@ -46,6 +46,7 @@ def sites(shell: Shell) -> list[Path]:
     ("tool", "says"),
     [("curl", '"name":"pveha-sim"'), ("ssh", "Quorate:          Yes"), ("ipmitool", "Chassis Power is on")],
 )
+@pytest.mark.slow
 def test_the_printed_lines_work(shell: Shell, tool: str, says: str) -> None:
     """Pasted as they are, for every node, they reach it with its credentials."""
     if shutil.which(tool) is None:
@@ -73,6 +74,7 @@ def test_a_redfish_bmc_is_asked_by_curl(shell: Shell, tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(not all(map(shutil.which, ("curl", "ssh", "ipmitool"))), reason="curl, ssh, ipmitool are needed")
+@pytest.mark.slow
 def test_a_person_switches_a_node_off_and_watches(shell: Shell) -> None:
     """By the printed lines alone: power off by ipmitool, and by ssh and curl elsewhere its guests are seen to move."""
     with running(shell, "--speed", "50") as (_, printed):

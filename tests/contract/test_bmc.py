@@ -16,11 +16,12 @@ from pytest_pveha.sim.servers.bmc import POWER_UNIT, SENSOR_SPECIFIC, SelEntry
 from pytest_pveha.wire.ipmi import IpmiBmc
 from pytest_pveha.wire.redfish import RedfishBmc
 from pytest_pveha.wire.tls import Trust
+from tests.proof import quick_first
 from tests.sim.bmc_bench import PASSWORD, USER, Bench, Machine, RedfishBench, bmc, redfish
 
 AMPLE = 60.0
 """Seconds no call here comes near; a failing one ends all the same."""
-KINDS = ["ipmi", "redfish-generic", "redfish-idrac", "redfish-ilo", "redfish-xcc", "redfish-supermicro"]
+KINDS = ["ipmi", "redfish-generic", "redfish-ilo", "redfish-idrac", "redfish-xcc", "redfish-supermicro"]
 NO_CYCLE = {"redfish-ilo", "redfish-xcc"}
 """Those that know no power cycle."""
 NO_SENSORS = {"redfish-ilo", "redfish-xcc"}
@@ -59,7 +60,7 @@ def paired(kind: str, stack: ExitStack, **more: object) -> Pair:
     return Pair(kind, stack.enter_context(opened), stack)  # type: ignore[arg-type]
 
 
-@pytest.fixture(params=KINDS)
+@pytest.fixture(params=quick_first(3, KINDS))
 def pair(request: pytest.FixtureRequest) -> Iterator[Pair]:
     """Every kind of BMC."""
     with ExitStack() as stack:

@@ -134,6 +134,7 @@ def test_fence_dummy_is_switched(tmp_path: Path) -> None:
 
 
 @needs(fence_ipmilan="fence-agents", ipmitool="ipmitool", ipmi_sim="openipmi")
+@pytest.mark.slow
 def test_fence_ipmilan_switches_a_bmc(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A wrong password is an error, and never "off"."""
     port = free_port()

@@ -26,6 +26,7 @@ from pytest_pveha.observe.watchers import canary_writes
 from pytest_pveha.observe.watchers.canary_writes import CanaryWrites
 from pytest_pveha.record.kinds import LedgerLine
 from tests.contract.test_guest_programs import Agent, perl, serving
+from tests.proof import quick_first
 
 CLOCK = LiveClock()
 RUN = "0a1b2c3d"
@@ -72,7 +73,7 @@ def until(seen: Callable[[], bool]) -> None:
         CLOCK.sleep(0.05)
 
 
-@pytest.fixture(params=[*SHELLS, TEST_GUEST], ids=lambda shell: shell[0])
+@pytest.fixture(params=quick_first(2, [TEST_GUEST, *SHELLS]), ids=lambda shell: shell[0])
 def here(request: pytest.FixtureRequest) -> Iterator[Here]:
     """A guest with that shell, or with the agent of our test guests."""
     if request.param != TEST_GUEST:

@@ -21,7 +21,7 @@ UNPLANNED = {"real/67db87be": 20, "real/6b6b3134": 2}
 """Tests that a released version granted and then refused, which no judge can correct: all losses of nodes after an
 inconclusive test, and two crashes of a node that nothing could have reset."""
 
-QUICK = list(cases())[::8]
+QUICK = list(cases())[::20]
 """The journals that ``make test`` judges. ``make test-corpus`` and CI judge all."""
 SLOW = [pytest.param(name, marks=pytest.mark.slow) for name in cases() if name not in QUICK]
 

@@ -222,7 +222,12 @@ def filled(ceph_started: CephCluster) -> CephCluster:
     return ceph_started
 
 
-@pytest.fixture(params=["simulated", pytest.param("real", marks=[pytest.mark.daemons, pytest.mark.lab, needs(*TOOLS)])])
+@pytest.fixture(
+    params=[
+        pytest.param("simulated", marks=pytest.mark.slow),
+        pytest.param("real", marks=[pytest.mark.daemons, pytest.mark.lab, needs(*TOOLS)]),
+    ]
+)
 def bench(request: pytest.FixtureRequest, steady_soon: None) -> Bench:
     """A Ceph that is clean, and was looked at."""
     if request.param == "simulated":

@@ -191,6 +191,7 @@ def test_collection_error_opens_no_site(calm: Bench) -> None:
     assert calm.litter == []
 
 
+@pytest.mark.slow
 def test_a_key_that_cannot_sign(calm: Bench) -> None:
     """It costs the signature, not the run, and is told loudly with the reason; the folder is where it was sent."""
     elsewhere = calm.root / "evidence"

@@ -55,6 +55,7 @@ def test_a_run_is_verified_under_its_own_rules(shell: Shell, site: Path, run: st
 
 
 @pytest.mark.parametrize(("run", "verdict"), [(SECOND, "accepted (partial, simulated)"), (READINESS, "not proven")])
+@pytest.mark.slow
 def test_a_later_run_is_judged_and_reported(shell: Shell, site: Path, run: str, verdict: str) -> None:
     """Their journals also have a history and a comparison. Today's rules give them the same verdict."""
     done = shell.pveha("judge", "--print", folder(site, run))
@@ -62,6 +63,7 @@ def test_a_later_run_is_judged_and_reported(shell: Shell, site: Path, run: str, 
     assert shell.pveha("report", folder(site, run)).code == 0
 
 
+@pytest.mark.slow
 def test_two_runs_are_compared(shell: Shell, site: Path) -> None:
     done = shell.pveha("compare", folder(site, PINNED), folder(site, SECOND))
     assert done.code == 0, done.out + done.err
@@ -87,6 +89,7 @@ def test_all_runs_count_with_or_without_their_store(site: Path) -> None:
     assert history(reports, "sim-3node", "pveha-sim", simulated=True) == found
 
 
+@pytest.mark.slow
 def test_the_site_is_shown(shell: Shell, site: Path) -> None:
     done = shell.pveha("status", "sim-3node.yml", "--html")
     assert done.code == 0, done.err

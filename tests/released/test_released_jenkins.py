@@ -108,6 +108,7 @@ def test_the_run_stays_within_the_approved_plan(workspace: Shell) -> None:
         assert (again.returncode, "Nothing was broken: " in printed) == (code, bool(code)), printed
 
 
+@pytest.mark.slow
 def test_a_silent_step_shows_that_the_agent_is_alive(workspace: Shell) -> None:
     """Until it ends: no process is left that keeps its output open."""
     heal = step(

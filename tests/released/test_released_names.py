@@ -38,6 +38,7 @@ def test_every_import_works(release: Path) -> None:
     assert list(lost(then, dict(imports(then)))) == []
 
 
+@pytest.mark.slow
 def test_every_documented_word_is_known(release: Path) -> None:
     """Whatever its pages printed as code, and the program knew, it still knows: a net under the test above."""
     words = (release / "words.txt").read_text(encoding="utf-8").split()

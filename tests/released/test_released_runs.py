@@ -79,6 +79,7 @@ def test_a_sealed_verdict_holds_to_the_schema(sealed_run: Path) -> None:
     jsonschema.validate(json.loads((sealed_run / "verdict.json").read_bytes()), verdict_schema())
 
 
+@pytest.mark.slow
 def test_a_report_is_created_again(shell: Shell, sealed_run: Path, killed_run: Path) -> None:
     """Beside the sealed run, with then's and today's verdict if the rules differ, and in the killed run's folder."""
     done = shell.pveha("report", sealed_run, "--controls", "dora")
@@ -90,6 +91,7 @@ def test_a_report_is_created_again(shell: Shell, sealed_run: Path, killed_run: P
     assert "dirty" in (killed_run / "report.html").read_text(encoding="utf-8")
 
 
+@pytest.mark.slow
 def test_a_sealed_run_gets_a_timestamp(shell: Shell, sealed_run: Path, tmp_path: Path) -> None:
     """Its seal stays valid."""
     authority = Authority(tmp_path / "tsa")
@@ -197,6 +199,7 @@ def test_a_killed_power_cut_is_healed(
     assert read(killed_run / "journal.jsonl")[-1].data["by"] == "pveha heal"
 
 
+@pytest.mark.slow
 def test_a_sealed_run_is_shown_and_comes_due(shell: Shell, release: Path, sealed_run: Path) -> None:
     """On the page of all sites, with what it proved and measured."""
     inventory = Path(__file__).parents[2] / "inventories" / "sim-3node.yml"

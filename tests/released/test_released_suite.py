@@ -27,6 +27,7 @@ ROLES = {
 
 
 @pytest.mark.parametrize("name", [COLLECTED_ON[0], pytest.param(COLLECTED_ON[1], marks=pytest.mark.slow)])
+@pytest.mark.slow
 def test_a_copy_of_the_suites_is_collected(release: Path, bench: Bench, name: str) -> None:
     """With that version's inventory, it has every test that it had, under the same id."""
     unpack(release / "suites.tar.xz", bench.project)

@@ -80,6 +80,7 @@ def test_power_lags_behind_its_command(monkeypatch: pytest.MonkeyPatch, driver: 
 
 
 @pytest.mark.parametrize("driver", BOTH)
+@pytest.mark.slow
 def test_a_bmc_keeps_a_log_of_its_machine(monkeypatch: pytest.MonkeyPatch, driver: str) -> None:
     """Power off and on stand in the log of that node's BMC, with their times, and in nobody else's."""
     with site(monkeypatch, driver) as there:
@@ -99,6 +100,7 @@ def test_a_bmc_keeps_a_log_of_its_machine(monkeypatch: pytest.MonkeyPatch, drive
 
 @pytest.mark.parametrize("driver", BOTH)
 @pytest.mark.parametrize("state", ["hung", "unreachable"])
+@pytest.mark.slow
 def test_a_mute_bmc_costs_site_time_alone(monkeypatch: pytest.MonkeyPatch, driver: str, state: str) -> None:
     """A BMC that hangs or is not there is Unreachable when its deadline comes in site time; the others answer."""
     with site(monkeypatch, driver, {"node": "pve2", "state": state}) as there:

@@ -9,9 +9,10 @@ import pytest
 
 from pytest_pveha.sim.world.ceph.wires import CLUSTER, PUBLIC
 from pytest_pveha.sim.world.network import Chain, Rule, Table
+from tests.proof import quick_first
 from tests.sim.ceph_kit import CephSite
 
-SEEDS = range(1, 6)
+SEEDS = quick_first(1, range(1, 6))
 STRETCHED: dict[str, Any] = {
     "nodes": 4,
     "rooms": ("a", "b"),

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from tests.proof import quick_first
 from tests.sim.ha_kit import Site, guest
 
-SEEDS = range(1, 13)
+SEEDS = quick_first(1, range(1, 13))
 GUESTS = (guest(101, "pve1"), guest(103, "pve3"), guest(102, "pve2"))
 
 

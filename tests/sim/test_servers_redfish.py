@@ -51,6 +51,7 @@ def links(value: Any) -> set[str]:
 
 
 @pytest.mark.parametrize("vendor", sorted(VENDORS))
+@pytest.mark.slow
 def test_every_link_leads_somewhere(vendor: str) -> None:
     """From the service root every path that is named can be read, whoever made it, and names itself."""
     with redfish(vendor) as bench:

@@ -66,6 +66,7 @@ def test_a_container_goes_home_when_its_node_can_take_the_lock(monkeypatch: pyte
 
 
 @pytest.mark.parametrize(("name", "least", "most"), [("pve1", 100, 150), ("pve2", 0, 5)])
+@pytest.mark.slow
 def test_an_expired_lock_costs_no_wait(monkeypatch: pytest.MonkeyPatch, name: str, least: int, most: int) -> None:
     """The LRM stays idle all the while, because it has no guest."""
     with site(monkeypatch) as observer:

@@ -27,6 +27,7 @@ from pytest_pveha.handles.cluster import GuestRow, RunningTask, Totem
 from pytest_pveha.handles.node import ClockOffset, Votes
 from pytest_pveha.observe.ceph_prediction import Prediction
 from pytest_pveha.terms.finding import Code, carried_by
+from tests.proof import quick_first
 
 GIB = 1 << 30
 NODES = ("n1", "n2", "n3", "n4", "n5")
@@ -842,13 +843,18 @@ def would_harm_further(state: KnownSite, wish: Reach, standing: tuple[Reach, ...
     return harm
 
 
-@tries(1000)
-@given(further())
-def test_nothing_newer_costs_quorum_data_or_a_guest_either(case: tuple[KnownSite, Reach, tuple[Reach, ...]]) -> None:
+@pytest.mark.parametrize("examples", quick_first(1, [300, 1000]))
+def test_nothing_newer_costs_quorum_data_or_a_guest_either(examples: int) -> None:
     """Of Ceph, storages, rooms, people and restores, alone and beside others: what is allowed harms nothing."""
-    state, wish, standing = case
-    if not objections(state, wish, standing):
-        assert would_harm_further(state, wish, standing) == []
+
+    @tries(examples)
+    @given(further())
+    def holds(case: tuple[KnownSite, Reach, tuple[Reach, ...]]) -> None:
+        state, wish, standing = case
+        if not objections(state, wish, standing):
+            assert would_harm_further(state, wish, standing) == []
+
+    holds()
 
 
 def test_each_newer_kind_is_allowed_and_sees_harm() -> None:

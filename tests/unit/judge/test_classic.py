@@ -37,6 +37,7 @@ def test_the_table_names_tests_and_measures_that_exist() -> None:
     assert {measure for classic in CLASSICS for measure in classic.measures} <= MEASURES.keys()
 
 
+@pytest.mark.slow
 def test_the_main_figure_is_the_one_nearest_to_its_objective() -> None:
     six = stored("demo/demo")
     assert [result.shown for result in six.values()] == [caveats.IN_PART, *["accepted"] * 5]

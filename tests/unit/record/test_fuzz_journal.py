@@ -47,7 +47,7 @@ def run(tmp_path: Path) -> Path:
     return tmp_path
 
 
-@budget(300, 4000)
+@budget(100, 4000)
 def test_a_changed_journal_is_never_accepted(run: Path, examples: int) -> None:
     """Cut, flipped, doubled, or with rubbish in it: refused, or without its end and then not accepted."""
     truth = content()
