@@ -250,8 +250,8 @@ def _forecast(make: Callable[[], WhatIf], checked: Checked, tell: Tell) -> WhatI
 
 def _testing(file: str) -> tuple[Step, ...]:
     return (
-        Step(f"pveha plan {file} --pveha-preset quick", "shows what a test would break, and the consent that it needs"),
-        Step(f"pveha run {file} --pveha-preset quick", "checks this forecast with real failures, in about 45 minutes"),
+        Step(f"pveha plan {file} --preset quick", "shows what a test would break, and the consent that it needs"),
+        Step(f"pveha run {file} --preset quick", "checks this forecast with real failures, in about 45 minutes"),
     )
 
 

@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 from pytest_pveha.assess.situation import RUNS, Situation
-from pytest_pveha.assess.text import counted
 from pytest_pveha.forecast.topology import GuestPart, NodePart
 from pytest_pveha.forecast.what_if import Row, WhatIf
+from pytest_pveha.terms.counts import counted
 
 T = TypeVar("T")
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from pytest_pveha.report.words import moment, short
 from pytest_pveha.runbook.ways_out import WayOut
+from pytest_pveha.terms.counts import counted
 
 if TYPE_CHECKING:
     from pytest_pveha.assess.assessment import Assessment
@@ -26,11 +27,6 @@ _NEEDS = {"ssh": "root over SSH", "inventory": "facts in an inventory", "bmc": "
 _STATES = {"ok": "OK", "warning": "WARNING", "fail": "CRITICAL", "unknown": "UNKNOWN"}
 _UNBROKEN = "\x1f"
 """Stands for a space at which no line may end."""
-
-
-def counted(count: int, thing: str, things: str = "") -> str:
-    """Return ``1 node``, ``2 nodes``."""
-    return f"{count} {thing if count == 1 else things or f'{thing}s'}"
 
 
 def about(result: Assessment) -> str:

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 from pytest_pveha.cli.output import instructions, prose, say
 from pytest_pveha.cli.questions import ask, ask_secret, confirm
 from pytest_pveha.errors import UsageError
+from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.pasting import shell_word
 
 if TYPE_CHECKING:
@@ -315,7 +316,7 @@ def _write(path: Path, description: Description, site: _Site) -> None:
     say()
     for where, why in draft.unread.items():
         prose(f"not read: {'.'.join(where)}: {why}")
-    say(f"written: {path} ({len(draft.get('nodes'))} nodes, {tested} HA guests)")
+    say(f"written: {path} ({len(draft.get('nodes'))} nodes, {counted(tested, 'HA guest')})")
     say(f"         {record_of(path)}, for `pveha init --update` and `pveha simulate`")
     words = re.findall(r"# (guess|confirm|missing|not read): ", text)
     say(f"marked:  {', '.join(f'{count} times `{word}:`' for word, count in Counter(words).items())}")

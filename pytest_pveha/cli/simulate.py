@@ -7,6 +7,7 @@ from pathlib import Path
 
 from pytest_pveha.cli.output import say
 from pytest_pveha.errors import UsageError
+from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.pasting import shell_word
 
 
@@ -51,7 +52,7 @@ def run(options: argparse.Namespace) -> int:
     text = YamlText(Draft(copy)).inventory(head)
     guests = simulator_spec(load(output, text.encode()).written)["guests"]
     write_new(output, text)
-    say(f"written: {output} (SIMULATED, {len(site.model.nodes)} nodes, {len(guests)} guests)")
+    say(f"written: {output} (SIMULATED, {len(site.model.nodes)} nodes, {counted(len(guests), 'guest')})")
     if not options.start:
         say(f"next:    pveha run {shell_word(output)} --pveha-scope covering")
         return 0

@@ -20,6 +20,7 @@ from pytest_pveha.observe.state.traces import read_tasks
 from pytest_pveha.observe.watchers.witness import WITNESS_TIMEOUT
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.changes import Change, Traces, who_did
+from pytest_pveha.terms.counts import counted, guests_are
 from pytest_pveha.terms.expectations import WHOLE_QUORUM
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.placement import Placement
@@ -341,7 +342,7 @@ def started(guests: Guests, on: Nodes) -> Condition:
         return yes(", ".join(f"{sid} on {node}" for sid, node in sorted(places.items())))
 
     return Condition(
-        f"{len(guests)} guests are started on {', '.join(on.names)}",
+        f"{guests_are(len(guests))} started on {', '.join(on.names)}",
         ask,
         limit=limits.HA_ACTS,
         progress=progress.migrations,
@@ -462,6 +463,6 @@ def answering(guests: Guests) -> Condition:
             return no(f"{', '.join(young)} responds for less than {LASTING:g} s")
         if unseen:
             return cant_tell(f"{', '.join(unseen)} could not be asked{'; '.join(['', *reasons])}")
-        return yes(f"{len(awaited)} guests respond")
+        return yes(counted(len(awaited), "guest responds", "guests respond"))
 
-    return Condition(f"{len(guests)} guests respond again", ask, guests=guests)
+    return Condition(counted(len(guests), "guest responds again", "guests respond again"), ask, guests=guests)

@@ -143,7 +143,7 @@ def recovered(residents: Guests, victim: Node) -> Condition:
         return yes(", ".join(f"{sid} on {node}" for sid, node in sorted(places.items())))
 
     return Condition(
-        f"{len(residents)} guests of {victim.name} run again, there or elsewhere",
+        f"the guests of {victim.name} run again, there or elsewhere",
         ask,
         limit=limits.HA_ACTS,
         progress=progress.migrations,

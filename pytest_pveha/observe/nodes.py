@@ -8,6 +8,7 @@ from pytest_pveha.observe import ha, limits, progress
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.terms.counts import guests_are
 
 _ASKED = "got shutdown request with shutdown policy"
 _CLOSED = "watchdog closed (disabled)"
@@ -115,7 +116,7 @@ def frozen(guests: Guests, victim: Node) -> Condition:
         return yes(f"{', '.join(guests.sids)} frozen on {victim.name}")
 
     return Condition(
-        f"{len(guests)} guests are frozen on {victim.name}",
+        f"{guests_are(len(guests))} frozen on {victim.name}",
         ask,
         limit=limits.HA_ACTS,
         progress=progress.migrations,

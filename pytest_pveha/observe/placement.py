@@ -12,6 +12,7 @@ from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.cluster_state import ClusterState
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.terms.counts import guests_are
 
 
 @expectation(
@@ -43,9 +44,9 @@ def by_the_rules(guests: Guests) -> Condition:
         wrong += [broken for together, kept in company(rules) if (broken := _parted_or_met(together, kept, where))]
         if not wrong and (reasons := [untold[sid] for sid in sids if sid in untold]):
             return cant_tell("; ".join(reasons))
-        return no("; ".join(wrong)) if wrong else yes(f"{len(sids)} guests are where their rules allow")
+        return no("; ".join(wrong)) if wrong else yes(f"{guests_are(len(sids))} where the rules allow")
 
-    return Condition(f"{len(guests)} guests are where HA's rules allow them to be", ask, limit=limits.ASKING)
+    return Condition(f"{guests_are(len(guests))} where HA's rules allow", ask, limit=limits.ASKING)
 
 
 def _parted_or_met(together: bool, sids: frozenset[str], where: Mapping[str, str]) -> str:

@@ -17,6 +17,7 @@ from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, each_of, expectation
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.kinds import Seen
+from pytest_pveha.terms.counts import guests_are
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.placement import seen_name
 
@@ -88,7 +89,7 @@ def on_replicas(replicas: Replicas, nodes: Nodes) -> Condition:
         targets = replicas.targets(guest.sid)
         return ha.started(Guests([guest]), on=Nodes(node for node in nodes if node.name in targets))
 
-    return each_of(replicas, of, f"{len(replicas)} guests are started where a replica of each is")
+    return each_of(replicas, of, f"{guests_are(len(replicas))} started on a node with a replica")
 
 
 @expectation(

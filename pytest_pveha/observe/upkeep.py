@@ -16,6 +16,7 @@ from pytest_pveha.observe.ha import under_way
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.terms import ha_timers
+from pytest_pveha.terms.counts import guests_are
 from pytest_pveha.terms.placement import Placement
 
 
@@ -138,9 +139,9 @@ def home(guests: Guests, before: Snapshot) -> Condition:
             missing = sorted(sid for sid, node in started.items() if node == name and sid not in running)
             if missing:
                 return no(f"no process of {', '.join(missing)} on {name}")
-        return yes(f"{len(guests)} guests are where they were")
+        return yes(f"{guests_are(len(guests))} home")
 
-    return Condition(f"{len(guests)} guests are home", ask, limit=limits.HA_ACTS, progress=progress.migrations)
+    return Condition(f"{guests_are(len(guests))} home", ask, limit=limits.HA_ACTS, progress=progress.migrations)
 
 
 @expectation(
@@ -167,9 +168,9 @@ def settled(guests: Guests, before: Snapshot) -> Condition:
             return no(f"not as before: {', '.join(other)}")
         if moving := under_way(view.manager):
             return no(f"still on their way: {', '.join(moving)}")
-        return yes(f"{len(guests)} guests are as they were")
+        return yes(f"{guests_are(len(guests))} as before")
 
-    return Condition(f"{len(guests)} guests are settled", ask, limit=limits.HA_ACTS, progress=progress.migrations)
+    return Condition(f"{guests_are(len(guests))} settled", ask, limit=limits.HA_ACTS, progress=progress.migrations)
 
 
 @expectation(

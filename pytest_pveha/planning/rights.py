@@ -22,6 +22,7 @@ from pytest_pveha.observe.backups import backups_with
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.planning.answer import PreflightAnswer, answer_to
 from pytest_pveha.readiness.backups import protected
+from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.production import empties_nodes
 
@@ -122,7 +123,7 @@ def _windows_canaries(site: Site, canaries: Iterable[Guest]) -> Iterator[Preflig
 def _backups(observer: Observer, backups: Backups) -> Answer:
     guests = [guest.sid for guest in protected(observer)]
     hidden = backups.hidden(guests)
-    return no(unseen(hidden)) if hidden else yes(f"those of {len(guests)} guests")
+    return no(unseen(hidden)) if hidden else yes(f"those of {counted(len(guests), 'guest')}")
 
 
 def _restores(observer: Observer, backups: Backups) -> Answer:

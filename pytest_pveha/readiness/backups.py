@@ -13,6 +13,7 @@ from pytest_pveha.observe.answer import Answer, cant_tell, no, unless, wrong, ye
 from pytest_pveha.observe.backups import Listed, listed_on, newest_backups
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Check, by_subject, check
+from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.finding import Finding, define
 
 HOUR = 3600.0
@@ -91,7 +92,7 @@ def _recent(observer: Observer) -> Answer:
         else one
         for one in old
     ]
-    good = yes(f"{len(protected(observer))} guests, none older than {limit / HOUR:g} h")
+    good = yes(f"{counted(len(protected(observer)), 'guest')}, none older than {limit / HOUR:g} h")
     foreign = [FOREIGN(sid, backup.volume) for sid, backup in sorted(seen.foreign.items())]
     doubt = hidden or min(seen.unsure.values(), default="")
     return unless([*map(NO_BACKUP, absent), *old, *foreign], cant_tell(doubt) if doubt else good)
@@ -119,7 +120,7 @@ def _whole(observer: Observer) -> Answer:
         left_out += [
             (guest.sid, f"{drive.key} ({drive.volume})") for drive in drives if not (drive.backed_up or drive.medium)
         ]
-    good = yes(f"every disk of {len(protected(observer))} guests is included in their backups")
+    good = yes(f"every disk of {counted(len(protected(observer)), 'guest')} is included in the backups")
     return unless(by_subject(_whole.code, left_out), good)
 
 
@@ -147,7 +148,7 @@ def _verified(observer: Observer) -> Answer:
         return Answer("not_there", "there is no backup of a protected guest")
     if all(backup.is_file for backup in mine):
         return wrong(UNVERIFIABLE())
-    return yes(f"the newest backups of {len(mine)} guests were verified")
+    return yes(f"the newest backups of {counted(len(mine), 'guest')} were verified")
 
 
 def _verification(sid: str, state: str | None) -> list[Finding]:
@@ -310,7 +311,7 @@ def server_agrees(observer: Observer) -> Answer:
             found.append(server_agrees.code(mine.sid, f"it belongs to {snapshot.owner}, and the cluster uses {owner}"))
     if hidden:
         found.append(server_agrees.code.unknown(hidden))
-    return unless(found, yes(f"the newest backups of {len(protected(observer))} guests"))
+    return unless(found, yes(f"the newest backups of {counted(len(protected(observer)), 'guest')}"))
 
 
 def verified(guest: Guest) -> Check:

@@ -22,6 +22,7 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.quorum import links_down
 from pytest_pveha.readiness.check import by_subject, check, check_of_nodes
 from pytest_pveha.readiness.responding import not_responding
+from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.finding import define
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.tasks import MIGRATIONS, Task, What, task_type
@@ -386,7 +387,7 @@ def _processes(observer: Observer) -> Answer:
     found = [_processes.code(guest=sid, nodes=nodes) for sid, nodes in twice.items() if sid not in migrating]
     found += [NOT_RUNNING(sid) for sid in lost if sid not in busy]
     but = f", except while a task works on {', '.join([*twice, *lost])}" if twice or lost else ""
-    return unless(found, yes(f"{len(where)} guests, each on one node{but}"))
+    return unless(found, yes(f"{counted(len(where), 'guest')}, each on one node{but}"))
 
 
 @check(
@@ -462,7 +463,7 @@ def _answering(observer: Observer) -> Answer:
         for one in found
     ]
     probed = [guest for guest in (*due, *observer.site.without_ha) if guest.probes or guest.asked_slowly]
-    return unless(found, yes(f"{len(probed)} guests respond"))
+    return unless(found, yes(counted(len(probed), "guest responds", "guests respond")))
 
 
 @check(

@@ -14,6 +14,7 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import in_parallel
 from pytest_pveha.readiness.check import check
 from pytest_pveha.readiness.placed import Places, moved_guests, wherever_allowed
+from pytest_pveha.terms.counts import guests_are
 from pytest_pveha.terms.finding import Finding, define
 
 NO_HUGE_PAGES = define(
@@ -130,7 +131,7 @@ def pending_changes(observer: Observer) -> Answer:
     )
     return unless(
         (pending_changes.code(sid, settings=list(settings)) for sid, settings in pending.items() if settings),
-        yes(f"{len(homes)} guests run as they are configured"),
+        yes(f"{guests_are(len(homes))} running as configured"),
     )
 
 

@@ -24,6 +24,7 @@ from pytest_pveha.observe.storages import PATIENT
 from pytest_pveha.readiness.check import by_subject, check
 from pytest_pveha.readiness.placed import Places, wherever_allowed
 from pytest_pveha.readiness.unseen import NO_RIGHT
+from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.guest_id import GuestId
 
@@ -207,7 +208,7 @@ def _replicas(observer: Observer, failures: int) -> Answer:
                 f"our API token may not see the replication of {sid}; {access.grant([(guest, 'VM.Audit')])}"
             )
         stale += [(sid, why) for why in _troubles(mine, now, site.replica_age, failures)]
-    good = yes(f"{len(wanted)} guests have replicas no older than {site.replica_age:g} s")
+    good = yes(f"{counted(len(wanted), 'guest has', 'guests have')} replicas no older than {site.replica_age:g} s")
     return unless(by_subject(replicas.code, stale), good)
 
 
@@ -263,7 +264,7 @@ def _replica_rpo(observer: Observer, manager: Manager, may: Places) -> Answer:
         return wrong(*late)
     if untold or not lags:
         return cant_tell("; ".join(untold) or "no HA guest has a replication job that our token sees")
-    return yes(f"{len(lags)} guests lose at most {max(lags):.0f} s of writes, each within its RPO")
+    return yes(f"each guest loses at most {max(lags):.0f} s of writes, within its RPO")
 
 
 @check(

@@ -17,6 +17,7 @@ from pytest_pveha.observe.unobserved import note_unobserved
 from pytest_pveha.readiness.again import EVERY, RepeatedChecks
 from pytest_pveha.readiness.check import CheckResult
 from pytest_pveha.scenario.returned_nodes import SameNodes
+from pytest_pveha.terms.counts import guests_are
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.levels import Levels
@@ -88,7 +89,7 @@ class Baseline:
             *(finding for finding in found if finding.subject in restarted),
             *(one.at("warning").noting("it kept running, so its owners may have done that") for one in kept_running),
         ]
-        return unless(findings, yes(f"{len(running)} guests are the same"))
+        return unless(findings, yes(f"{guests_are(len(running))} the same"))
 
     def _compare(self, places: Mapping[str, str], matters: Callable[[Finding], bool]) -> list[Finding]:
         """Compare these guests, each on its node, with their marks. Wait a while for those that differ."""

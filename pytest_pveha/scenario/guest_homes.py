@@ -14,6 +14,7 @@ from pytest_pveha.observe import ha, limits, progress
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.terms.counts import guests_are
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +50,7 @@ class Homes:
         A guest that HA does not bring back may be anywhere. Guests that a rule keeps together are on one node.
         """
         places = places_after(self.rules, self.nodes.names, home.name)
-        text = f"{len(guests)} guests are back on {home.name}, or where their rules let them stay"
+        text = f"{guests_are(len(guests))} back on {home.name}, or where the rules allow"
         return self._where(guests, lambda guest: places.get(guest.sid, frozenset(self.nodes.names)), text)
 
     @expectation(
@@ -64,7 +65,7 @@ class Homes:
         keeps together are on one node.
         """
         of = self.of
-        text = f"{len(guests)} guests are where their rules want them"
+        text = f"{guests_are(len(guests))} where the rules prefer"
         return self._where(guests, lambda guest: of.get(guest.sid) or frozenset(self.nodes.names), text, self._finding)
 
     def _where(

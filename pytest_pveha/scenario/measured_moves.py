@@ -17,6 +17,7 @@ from pytest_pveha.scenario.claims import Claims
 from pytest_pveha.scenario.objectives import LIVE, Default, Objectives
 from pytest_pveha.scenario.watch import Watch
 from pytest_pveha.terms import ha_timers
+from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.finding import in_words
 from pytest_pveha.terms.move_harm import NODE_LOST
 
@@ -58,7 +59,7 @@ class MeasuredMoves:
                 yield
                 observer.site.clock.sleep(ha_timers.ROUND)  # the nodes' processes are read once more
                 observer.look()
-            AuditLine(self.name, "yes", f"{len(self._evacuation.guests)} guests", ()).write_to(observer.write)
+            AuditLine(self.name, "yes", counted(len(self._evacuation.guests), "guest"), ()).write_to(observer.write)
             claims = Claims(observer)
             claims.claim(violations([self]), none=True)
             for guest in (guest for guest in self._probed if guest.sid in moved.keys() - observer.left_to_others):

@@ -90,7 +90,7 @@ class SameNodes:
                 findings.append(SMALLER(name, missing=missing))
         lrms = self._wait(Condition("the LRMs have confirmed their services", _confirmed))
         findings += lrms.found(LRM_IDLE, "Every LRM confirms its guests")
-        return unless(findings, yes(f"{len(before)} nodes that booted have their memory and CPUs, and the LRMs work"))
+        return unless(findings, yes("each node that booted has its memory and CPUs, and the LRMs work"))
 
     def _wait(self, condition: Condition) -> Answer:
         """Return the condition's last answer. One that isn't yes gets some time."""

@@ -66,7 +66,7 @@ def as_fast(scene: Scene, watch: Watch, objective: float) -> Answer:
         ]
     if isinstance(objective, Default):
         findings = [finding.at("warning") for finding in findings]
-    return unless(findings, yes(f"{len(timed)} guests that moved or started anew were timed, and none is slower"))
+    return unless(findings, yes(f"no guest is slower after its move or start ({len(timed)} timed)"))
 
 
 def _unsure(sid: str, node: str, why: str) -> Finding:

@@ -252,7 +252,7 @@ def test_a_silent_node_is_waited_for_once(error: SiteError, times: int) -> None:
 @pytest.mark.parametrize(
     ("agent", "verdict", "saw"),
     [
-        (None, "yes", "1 guests respond"),
+        (None, "yes", "1 guest responds"),
         (AgentAway("QEMU guest agent is not running"), "no", "agent:vm:101: no answer"),
         (
             AuthRefused("403 Permission check failed."),
