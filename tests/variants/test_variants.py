@@ -16,9 +16,12 @@ from variants import EVERY, SAID_ON_SITE, SLOW_RING, VARIANTS, Variant, play, ro
 
 from pytest_pveha.hooks import fixtures, released_fixtures
 from pytest_pveha.inventory.load import load
+from pytest_pveha.judge.recorded import left_out
+from pytest_pveha.judge.records import gather
 from pytest_pveha.run import site_checks
 from pytest_pveha.scenario import site_ceph, site_guests, site_nodes, site_ring
 from pytest_pveha.selection.needs import not_applicable, unprovable
+from pytest_pveha.terms.left_out import COVERED
 from tests.corpus import journals
 from tests.proof import in_turn, keep, share
 
@@ -45,7 +48,10 @@ def assert_green(here: whole_run.Place, variant: Variant, suite: str, **simulato
     if suite == EVERY:
         keep("variants", [asdict(row) for row in found], of=len(VARIANTS))
     assert [row for row in found if not row.allowed] == [], outcome.output
-    assert {row.test.removeprefix("suites/").partition("[")[0] for row in found} >= (
+    not_asked = left_out(gather(outcome.journal).opened, "not_asked") if suite == EVERY else ()
+    covered = [test for test, _, why in not_asked if why.code == COVERED.name]
+    played = [row.test for row in found]
+    assert {test.removeprefix("suites/").partition("[")[0] for test in played + covered} >= (
         set(suite_tests()) if suite == EVERY else {suite.partition("[")[0]} & set(suite_tests())
     )
     assert here.open_runs() == []
