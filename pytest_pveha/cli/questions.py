@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import getpass
+import shutil
 import sys
 
 from pytest_pveha.errors import UsageError
 from pytest_pveha.report.words import clean
+from pytest_pveha.report.wrapping import wrapped
 
 
 def ask(text: str, default: str = "") -> str:
@@ -25,14 +27,21 @@ def ask_secret(text: str) -> str:
 
 
 def confirm(text: str, *, default: bool = False) -> bool:
-    """Return whether the answer is yes."""
-    answer = _answer(f"{text} [{'Y/n' if default else 'y/N'}]: ").lower()
-    return answer in ("y", "yes") if answer else default
+    """Return whether the answer is yes. After a slip of the hand, a terminal is asked again."""
+    meanings = {"y": True, "yes": True, "n": False, "no": False, "": default}
+    choices = "[Y/n]" if default else "[y/N]"
+    answer = _answer(f"{text} {choices}: ").lower()
+    while answer not in meanings and sys.stdin.isatty():
+        answer = _answer(f"Please answer y or n {choices}: ").lower()
+    return meanings.get(answer, False)
 
 
 def _answer(prompt: str) -> str:
+    shown = clean(prompt)
+    if sys.stdout.isatty():
+        shown = "\n".join(wrapped(shown, shutil.get_terminal_size().columns - 1, indent=2)) + " "
     try:
-        return input(clean(prompt)).strip()
+        return input(shown).strip()
     except EOFError:
         raise _silence(prompt) from None
 

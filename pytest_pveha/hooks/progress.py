@@ -68,6 +68,10 @@ class Progress:
         self._held_title = ""
         """A readiness test's first line in a log. It is printed only if another line about that test follows."""
         self._passed_checks, self._warned_checks = 0, 0
+        self._shown_verdict = ""
+        """The present test's verdict, once a terminal shows it."""
+        self._last_reason = ""
+        """Why the previous test wasn't accepted."""
 
     # --- called by the run -------------------------------------------------------------------------------------
 
@@ -98,7 +102,7 @@ class Progress:
             self._sum_up_checks()
         if test not in self._uncounted:
             self._number += 1
-        self._present, self._title = test, title
+        self._present, self._title, self._shown_verdict = test, title, ""
         self._opened = self._opened or (now, self._real())
         self._start, self._expected, self._waiting_for, self._broken = now, expected, "", ""
         self._ahead = max(0.0, self._ahead - expected)
@@ -123,6 +127,8 @@ class Progress:
             return
         verdict, figure = test["verdict"], result_line.main_figure(test)
         warned = any(finding["level"] == "warning" for finding in test["findings"])
+        if verdict == "accepted":
+            self._last_reason = ""
         if self._only_looks and verdict == "accepted":
             self._passed_checks += 1
             if warned:
@@ -135,6 +141,7 @@ class Progress:
         if self._can_change:
             text = f"{verdict:<8}  {result_line.name(test['id'])}{f': {said}' if said else ''}"
             self.prose(text, colour(caveats.shown(test)), indent=len("accepted  "))
+            self._shown_verdict = verdict
         elif verdict == "accepted":
             separator = " " if warned and not figure else ": "
             self.line(f"  accepted{separator}{said}" if said else "  accepted")
@@ -375,9 +382,19 @@ class Progress:
         """Make room for what pytest prints, and print why a test of ours was not accepted."""
         self.clear()
         if self._is_ours(report.nodeid) and report.failed and _judged(report):
-            self.prose(f"  {short(report.longreprtext, 500)}", "red")
+            self._print_reason(report.longreprtext, "red")
         elif self._is_ours(report.nodeid) and report.skipped and isinstance(report.longrepr, tuple):
-            self.prose(f"  {short(report.longrepr[2].removeprefix('Skipped: '), 500)}")
+            self._print_reason(report.longrepr[2].removeprefix("Skipped: "))
+
+    def _print_reason(self, text: str, *styles: str) -> None:
+        """Print ``verdict: reason``, without what the lines above have just said."""
+        verdict, _, reason = text.partition(": ")
+        if reason and reason == self._last_reason:
+            text = f"{verdict}: for the same reason"
+        self._last_reason = reason
+        if verdict == self._shown_verdict:
+            text = text.removeprefix(f"{verdict}: ")
+        self.prose(f"  {short(text, 500)}", *styles)
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_report_teststatus(self, report: pytest.TestReport) -> tuple[str, str, str] | None:

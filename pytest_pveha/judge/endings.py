@@ -58,7 +58,9 @@ _BY_ERROR: Final[Mapping[str, Code]] = {
         "undone-early", "{message}", "Find out what held the run up, and repeat the test", "unknown", verdict="invalid"
     ),
     **dict.fromkeys(("PreflightRefused", "RuledOut"), REFUSED),
-    "UnsafeTarget": _refusal("no-consent", "Run “pveha plan”, and put the consent that it prints into the inventory"),
+    "UnsafeTarget": _refusal(
+        "no-consent", "Run `pveha plan` or `pveha update` with --consent, and put the printed block into the inventory"
+    ),
     "SiteDirty": _refusal("not-healed-yet", HEAL),
     "SiteBusy": _refusal("site-busy", "Wait for the other run; “pveha status” shows it"),
     "StopAsked": _unproven("stopped", "{message}", "Run again in the next window"),

@@ -100,11 +100,11 @@ def consent_block(
     if model.test_guests:
         yield f"  production: {inventory.production}  # {MODES[inventory.production]}"
     if stops := _clean_stops(inventory, evacuations, scene, standing=standing is not None):
-        yield f"  clean_stops: {_list(sorted(stops))}  # they can't migrate live, and are restarted or shut down"
+        yield f"  clean_stops: {_list(sorted(stops))}  # they are restarted or shut down"
     if standing or (given and given.max_downtime):
         yield f"  max_downtime: {_max_downtime(inventory, document)}  # of one guest in one run"
     if covers_new_guests:
-        yield "  bystanders: all  # also new guests may be migrated live; only those in clean_stops are stopped"
+        yield "  bystanders: all  # any guest may be migrated live, also a new one"
     elif not document["connected"]:
         yield "  # bystanders: not known without a connection to the site"
     elif beside - never:

@@ -431,7 +431,7 @@ def _gaps(verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]]) -> Ite
             + (" (in some tests)" if item["id"] in measured else "")
             for item in unseen
         )
-        yield Open(words.short(f"Not measured: {', '.join(kinds)}"), "See what was not tested, and why")
+        yield Open(words.short(f"Not measured: {'; '.join(kinds)}"), "The full report says why")
     if broke and verdict["scope"] != "covering":
         yield from _never_proven(verdict)
 

@@ -22,7 +22,7 @@ NOT_DRAWN: Final = _reason("not-drawn", "not drawn", "Run more scenarios, or all
 NOT_COLLECTED: Final = _reason("not-collected", "it could not be collected", "Correct the file, and run again")
 FILE_SKIPPED: Final = _reason("file-skipped", "it was skipped as a whole", "Give the file what it lacks, and run again")
 OUTSIDE_SCOPE: Final = _reason("outside-scope", "scope {scope}", "Run with --pveha-scope all")
-OUTSIDE_PRESET: Final = _reason("outside-preset", "preset {preset}", "Run without --pveha-preset")
+OUTSIDE_PRESET: Final = _reason("outside-preset", "preset {preset}", "Run without the preset")
 OTHER_NODE: Final = _reason("other-node", "the run is for {node} alone", "Run without --pveha-node")
 NODE_NOT_GRANTED: Final = _reason(
     "node-not-granted", "the consent doesn't grant {node}", "Have it granted, and add it to consent.targets"

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from pytest_pveha.terms.finding import Finding, Level
+from pytest_pveha.terms.updates import is_steered
 
 OF_UPDATE: dict[str, tuple[Level, str]] = {
     "one-way-migration": ("warning", "An update migrates no guest to an older version.")
@@ -17,7 +18,7 @@ OF_UPDATE: dict[str, tuple[Level, str]] = {
 def chosen_by_site(verdict: Mapping[str, Any]) -> list[dict[str, str]]:
     """Return the changed levels of a verdict.json, without those that an update sets itself."""
     changed = Levels.from_json(verdict.get("levels")).changed
-    ours = OF_UPDATE if verdict.get("updated_nodes") else {}
+    ours = OF_UPDATE if is_steered(verdict) else {}
     return Levels({code: level for code, level in changed.items() if ours.get(code) != level}).to_json()
 
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Mapping
+from typing import Any, Final
 
 WATCH: Final = "watch"
 """The scope of a run that only watches."""
@@ -14,6 +15,8 @@ RESET: Final = "reset"
 UNKNOWN: Final = "unknown"
 """How a node went down: the values of ``shutdown/NODE``."""
 
+STEPS: Final = "upgrade/update_steps.py"
+"""The file of the suites that only ``pveha update`` runs."""
 COMMAND: Final = "PVEHA_UPDATE_COMMAND"
 """The variable in which ``pveha update`` tells pytest the user's command, as JSON."""
 PLACEHOLDER: Final = r"\{(node|address)\}"
@@ -28,3 +31,10 @@ STATES: Final = {
 """How far a steered update has come on a node, in words."""
 MAIN_PARTS: Final = ("pve-manager", "kernel")
 """The versions that a node's row names even if they haven't changed."""
+
+
+def is_steered(verdict: Mapping[str, Any]) -> bool:
+    """Return whether a verdict.json is that of ``pveha update``, even if it was refused before its first node."""
+    if verdict.get("updated_nodes"):
+        return True
+    return any(f"suites/{STEPS}::" in test["id"] for test in verdict.get("tests", ()))

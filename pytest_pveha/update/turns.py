@@ -14,9 +14,10 @@ from pytest_pveha.run.run_plan import Staging
 from pytest_pveha.selection.suite_test import SuiteTest
 from pytest_pveha.terms.identity import SINCE, keeps_identity, numbers
 from pytest_pveha.terms.production import GUEST_TRIALS
+from pytest_pveha.terms.updates import STEPS
 from pytest_pveha.update.earlier import Earlier
 
-TESTS: Final = ("upgrade/update_steps.py", "nodes/test_power_loss.py")
+TESTS: Final = (STEPS, "nodes/test_power_loss.py")
 """The files of the suites that an update runs."""
 
 

@@ -190,6 +190,20 @@ def test_a_failure_is_printed_at_once() -> None:
     assert screen.lines == ["  rejected: too late"]
 
 
+@pytest.mark.parametrize(("isatty", "prefix"), [(True, "  "), (False, "  not proven: ")])
+def test_tests_in_a_row_with_one_reason_print_it_once(isatty: bool, prefix: str) -> None:
+    screen = Screen(isatty=isatty)
+    shown = progress(screen)
+    for reason in ("no consent", "no consent", "no BMC", "", "no BMC"):
+        verdict = "not proven" if reason else "accepted"
+        shown.begin(0.0, 0.0, "A test", test="one")
+        shown.result({"id": "one", "verdict": verdict, "findings": [], "claims": []})
+        if reason:
+            shown.pytest_runtest_logreport(report("failed", verdict, f"{verdict}: {reason}"))
+    reasons = [line.removeprefix(prefix) for line in screen.lines if line.startswith(prefix)]
+    assert reasons == ["no consent", "for the same reason", "no BMC", "no BMC"]
+
+
 def test_what_is_broken_follows_the_journal() -> None:
     """A fault counts from its injection until it is closed."""
 

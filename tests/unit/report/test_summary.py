@@ -19,6 +19,7 @@ from pytest_pveha.report.summary import KeyFigure, Summary, figures, summarise
 from pytest_pveha.report.terminal import summary_lines
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Code
+from pytest_pveha.terms.levels import OF_UPDATE, Levels
 
 NO_CANARY = samples.found("no canary", "not proven")
 
@@ -107,6 +108,14 @@ def test_a_changed_level_is_shown_with_its_reason() -> None:
     verdict["levels"] = [{"code": "relapses", "level": "warning", "reason": "our guests reboot <twice>"}]
     assert "our guests reboot &lt;twice&gt;" in render(verdict, timelines, environment)
     assert "our guests reboot <twice>" in "\n".join(summary_lines(verdict, environment))
+
+
+def test_a_refused_update_does_not_blame_the_inventory_for_its_own_level() -> None:
+    verdict, _, _ = samples.run()
+    verdict["levels"] = Levels(OF_UPDATE).to_json()
+    assert summary(verdict).changed_levels
+    verdict["tests"][-1]["id"] = "pytest_pveha/suites/upgrade/update_steps.py::test_update_of_one_node[pve1]"
+    assert not summary(verdict).changed_levels
 
 
 def test_statements_that_failed_come_first_and_untested_ones_are_left_out() -> None:
@@ -206,7 +215,7 @@ def test_what_only_some_tests_measured_is_marked() -> None:
     """A measure that other tests have a value for is not listed as missing altogether."""
     verdict, _, _ = samples.run()
     verdict["not_proven"] = [samples.unproven(name, NO_CANARY) for name in ("recovery_time", "lost_writes")]
-    assert summary(verdict).gaps[0].what == "Not measured: recovery time (in some tests), lost writes"
+    assert summary(verdict).gaps[0].what == "Not measured: recovery time (in some tests); lost writes"
 
 
 def test_the_slowest_recovery_counts() -> None:
