@@ -101,7 +101,10 @@ class Checked:
             assert not self.world.nodes[data["node"]].running or not self.holds(data["node"])
 
     def holds(self, node: str) -> bool:
-        return any(node in guest.processes for guest in self.world.guests.values() if guest.spec.ha)
+        """Whether the node runs a guest that HA tracks. An ignored one starts at boot, without the node's lock."""
+        resources = self.world.pmxcfs.store.resources
+        tracked = (guest for guest in self.world.guests.values() if resources[guest.sid]["state"] != "ignored")
+        return any(node in guest.processes for guest in tracked)
 
     @property
     def ignored(self) -> bool:
