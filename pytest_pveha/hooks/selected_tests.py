@@ -47,6 +47,9 @@ from pytest_pveha.terms.system import System
 SCOPES = ("one-per-role", "covering", "one-per-room", "all")
 """From the smallest to the largest."""
 
+_MOST_LISTED = 5
+"""If no test is left, a terminal names at most so many that can't run."""
+
 
 def _time(text: str) -> float:
     """Return the seconds of ``--pveha-within``."""
@@ -516,12 +519,16 @@ class SelectedTests:
             "waived": self._waived,
             "not granted": self._not_granted,
         }
-        for word, rows in rows_by_reason.items():
-            for row in rows:
-                progress.line(f"{word}: {row['id']}: {row['reason']}")
+        lines = [f"{word}: {row['id']}: {row['reason']}" for word, rows in rows_by_reason.items() for row in rows]
+        if progress.width and len(lines) > _MOST_LISTED and not progress.verbose:
+            lines = [f"Add -v to see why {len(lines)} tests can't run on this site."]
+        if self._rest is not None and not self._rest:
+            lines = ["The earlier run has no test to repeat."]
+        for line in lines:
+            progress.prose(line)
         counts = {**{word: len(rows) for word, rows in rows_by_reason.items()}, "left out": len(self._deselected)}
         if reasons := ", ".join(f"{count} {word}" for word, count in counts.items() if count):
-            progress.line(f"no test is left to run ({reasons}): nothing was broken, and nothing is proven")
+            progress.prose(f"no test is left to run ({reasons}): nothing was broken, and nothing is proven")
 
     def plan(self, session: pytest.Session, selected: list[SuiteTest]) -> Plan:
         """Return what this run is asked to do, and which tests it leaves out for which reason."""

@@ -384,6 +384,27 @@ def test_unmarked_tests_are_destructive(inside: Inside) -> None:
     assert rest == ["test_looks", "test_foreign"]
 
 
+@pytest.mark.parametrize(("words", "listed"), [((), False), (("-v",), True)])
+def test_a_terminal_counts_many_tests_that_cannot_run(
+    inside: Inside, monkeypatch: pytest.MonkeyPatch, words: tuple[str, ...], listed: bool
+) -> None:
+    monkeypatch.setattr("pytest_pveha.hooks.progress.Progress.width", 80)
+    monkeypatch.setattr("pytest_pveha.hooks.selected_tests._MOST_LISTED", 1)
+    Path("suites/test_it.py").write_text(HEAD + TARGETS)
+    printed = inside("--inventory", "a.yml", "-k", "many or ceph", *words).stdout.str()
+    assert ("it needs 9 nodes" in printed) is listed
+    assert ("Add -v to see why 2 tests" in printed) is not listed
+
+
+def test_an_accepted_run_leaves_nothing_to_continue(inside: Inside, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pytest_pveha.selection.rest.left_by", lambda run, site: set())
+    Path("suites/test_it.py").write_text(HEAD + TARGETS)
+    result = inside("--inventory", "a.yml", "--pveha-continue=earlier")
+    assert result.ret == pytest.ExitCode.NO_TESTS_COLLECTED
+    result.stdout.fnmatch_lines(["The earlier run has no test to repeat."])
+    result.stdout.no_fnmatch_line("not applicable: *")
+
+
 def test_collecting_touches_nothing(inside: Inside, monkeypatch: pytest.MonkeyPatch) -> None:
     """--collect-only opens no connection, starts no site, takes no lease and leaves no folder."""
 
