@@ -16,14 +16,14 @@ from pytest_pveha.observe.state.snapshot import take_with_retries
 from tests.proof import in_turn
 from tests.spared_site import WITHOUT_TRIALS, crashes, mixed
 
-CHANGES = 78
-"""How many changes the run makes."""
+CHANGES = 81
+"""How many changes the run makes. The last case fails if that is wrong."""
 TEST = f"{ROOT}/suites/quorum/test_partition.py::test_short_cut_resets_nobody"
 CASES = [f"{way}-{change}" for way in ("SIGKILL", "SIGINT") for change in range(1, CHANGES + 1)]
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("case", in_turn(CASES, lambda case: case in ("SIGKILL-27", "SIGINT-16")))
+@pytest.mark.parametrize("case", in_turn(CASES, lambda case: case in ("SIGKILL-27", "SIGINT-16", CASES[-1])))
 def test_struck_after_any_change(here: Place, case: str) -> None:  # noqa: F811
     (way, change), inventory, log = case.split("-"), mixed(here, WITHOUT_TRIALS), here.folder / "struck"
     environment = here.environment | {"STRIKE_BY": way, "AFTER_CHANGE": change, "STRUCK": str(log)}
