@@ -11,6 +11,7 @@ import shutil
 import stat
 import subprocess
 import sys
+import time
 import uuid
 import zlib
 from collections.abc import Mapping
@@ -104,6 +105,12 @@ class DebianNode(Machine):
         eventually(answers, 2 * BOOTING)
         state = self.run("systemctl", "is-system-running", "--wait", check=False, within=BOOTING)
         assert state == "running\n", self.run("systemctl", "--failed")
+        self._set_clock()
+
+    def _set_clock(self) -> None:
+        """The kernel reads its time in whole seconds, and a run refuses nodes that differ by one."""
+        ahead = max(float(self.run("date", "+%s.%N")) - time.time() for _ in range(3))  # by the quickest answer
+        self.run("date", "--set", f"{-ahead:+.3f} seconds")
 
     def cut_power(self) -> None:
         for process in self._processes:
