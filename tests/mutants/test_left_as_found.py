@@ -143,12 +143,12 @@ def test_what_no_test_asked_is_found_when_the_run_ends() -> None:
 
 @pytest.mark.proof
 def test_a_replication_job_must_succeed_again_before_the_run_ends() -> None:
-    """`replication-fails-after-return`: a test excuses one failure, and a canary's replica what its RPO allows."""
+    """`replication-fails-after-return`: the test waits for the jobs to the returned node, and sees one fail."""
     blocks, simulator = SITES["replicas"]
     outcome, _ = played(blocks, canaries=True, **simulator, defects=["replication-fails-after-return"])
-    assert outcome.test("other-1")["verdict"] == "accepted", outcome.output
-    (end,) = (test for test in outcome.verdict["tests"] if test["id"] == "end")
-    assert re.search(r"job 103-\d has failed \d times: out of space", end["reason"])
+    test = outcome.test("other-1")
+    assert test["verdict"] == "rejected", outcome.output
+    assert re.search(r"job 103-\d has failed \d times: out of space", test["reason"])
     assert outcome.verdict["verdict"] == "rejected"
 
 
