@@ -56,7 +56,7 @@ CLEANLY = ("reboot", "shutdown")
 
 @pytest.mark.proof
 def test_five_nodes_are_proven_in_one_night(tmp_path: Path) -> None:
-    """Only the consent is edited. The night is accepted within 4 hours and 20 node losses, and in the planned time."""
+    """With `production: all`, the night is accepted within 4 hours and 20 node losses, and in the planned time."""
     with undescribed(tmp_path, json.dumps(SITE)) as site:
         describe_and_plan(site)
         shell = site.shell
@@ -93,10 +93,11 @@ def test_five_nodes_are_proven_in_one_night(tmp_path: Path) -> None:
 
 
 def describe_and_plan(site: Somebody) -> None:
-    """Write my-site.yml with ``pveha init``, and add the consent that its plan asks for."""
+    """Write my-site.yml with ``pveha init``, let production crash, and add the consent that its plan asks for."""
     shell, path = site.shell, site.shell.place / "my-site.yml"
     done = typed(shell, ANSWERS, "init", f"https://{INSIDE}", *site.access, "--output", path.name)
     assert done.returncode == 0, done.stdout + done.stderr
+    path.write_text(path.read_text().replace("production: spare", "production: all"))
     add_consent(shell, path, "--site-reset")
     plan = shell.pveha("plan", path)
     assert plan.code == 0, plan.out + plan.err
