@@ -15,7 +15,7 @@ from pytest_pveha.planning.predictions import Prediction, prediction_for
 from pytest_pveha.planning.reaches import OsdsOn, Way, touched, ways
 from pytest_pveha.record.kinds import Foreseen
 from pytest_pveha.run.gate import Gate
-from pytest_pveha.run.plan import PlanScene, permitted
+from pytest_pveha.run.plan import PlanScene, permitted, rooms_of
 from pytest_pveha.scenario.roles import Fit, Fits, place_of
 from pytest_pveha.scenario.target_needs import Need, ha_guests
 from pytest_pveha.selection.hazards import Result, hazards
@@ -98,7 +98,7 @@ class Knowledge:
             return Decision(skipped=_each_once(filter(None, skips)))
         if test.pin.refused:
             return Decision(test.pin.refused)
-        possible = ways(test, targets, self.scene, self.osds_on)
+        possible = ways(test, targets, self.scene, self.osds_on, rooms_of(self.inventory).values())
         against = [list(self._against(way, stops, asks=len(way) > 1 or not self.running)) for way in possible]
         asks_faults = test.losses > 1 or not self.running
         own = [self.preflights(test, target) for target in targets if asks_faults and not _all_refused(against)]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 
 from pytest_pveha.faults.catalogue import by_kind
@@ -25,13 +25,20 @@ OsdsOn = Callable[[str], Sequence[int]]
 _SHUTDOWNS = frozenset({CleanReboot.kind, CleanPowerOff.kind})
 
 
-def ways(test: SuiteTest, targets: Sequence[str], scene: PlanScene, osds_on: OsdsOn) -> list[Way]:
+def ways(
+    test: SuiteTest, targets: Sequence[str], scene: PlanScene, osds_on: OsdsOn, rooms: Iterable[Sequence[str]] = ()
+) -> list[Way]:
     """Return each way that the test may go. There are several if the run chooses its nodes later.
 
     Args:
         targets: what the test hits, or the nodes among which the run will choose.
+        rooms: the nodes of each room.
     """
-    found = _ways(test, targets, scene, osds_on)
+    choices = [targets]
+    if "room" in test.params and len(targets) < len(scene.nodes):
+        # if another node must become CRM master first, the targets are several rooms, and only one of them is lost
+        choices = [room for room in rooms if set(room) <= set(targets)] or choices
+    found = [way for chosen in choices for way in _ways(test, chosen, scene, osds_on)]
     if not test.pin.emptied:
         return found
     return [tuple(replace(reach, guests=replace(reach.guests, evacuated=True)) for reach in way) for way in found]

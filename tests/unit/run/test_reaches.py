@@ -29,3 +29,14 @@ def test_a_cut_of_cephs_public_network_reaches_the_mon_and_guests_without_ha(net
     test = SimpleNamespace(declared=Declared(breaks=(CephNetworkCut.kind,)), params={"network": network}, pin=Pin())
     ((reach,),) = ways(test, ["pve1"], scene, lambda node: [0])
     assert (reach.guests.down, reach.ceph.mons) == (down, mons)
+
+
+@pytest.mark.parametrize("lost", [[{"a1", "a2"}], [{"a1", "a2"}, {"b1", "b2"}]])
+def test_rooms_among_which_the_run_chooses_are_not_lost_together(lost):
+    rooms = [["a1", "a2"], ["b1", "b2"], ["tiebreaker"]]
+    scene = PlanScene("prod1", ("a1", "a2", "b1", "b2", "tiebreaker"), (), connected=True)
+    test = SimpleNamespace(
+        declared=Declared(breaks=("room-power-cut",)), params={"room": "room-with-master"}, pin=Pin(), by_operator=False
+    )
+    possible = ways(test, sorted(set().union(*lost)), scene, lambda node: [], rooms)
+    assert [reach.nodes for (reach,) in possible] == lost
