@@ -167,7 +167,7 @@ class Injection:
             try:
                 if longer:  # the survey must be fresh
                     self._guard.interlock(fault.reach, standing)
-                if fault.family in CUTS and (len(fault.reach.nodes) > 1 or fault.reach.site_wide):
+                if fault.family in CUTS and is_tried_first(fault.reach, ring, len(site.nodes)):
                     self._guard.spare(fault)
                     trial = request.trial or request.make
                     self._try_first(trial, f"{name}-trial", unattended=fault.reach.quorum.intended)
@@ -267,3 +267,17 @@ class Injection:
                 name = f"{ServiceStopped.kind}-{leading}"
                 stopped.enter_context(self._session.injected(fault, name, at_most=2 * TAKES_OVER, trial=True))
                 wait_until(led_by(left), TAKES_OVER, self._observer)
+
+
+def is_tried_first(reach: Reach, ring: corosync.Ring, cluster_size: int) -> bool:
+    """Return whether a cut gets a short trial first.
+
+    A cut that ends while corosync forms its new ring stalls all nodes for longer than one that lasts. With long
+    timeouts, the trial could therefore reset nodes that the cut itself spares.
+    """
+    if reach.site_wide:
+        return True
+    if len(reach.nodes) <= 1:
+        return False
+    all_are_at_risk = reach.quorum.intended or len(reach.nodes) == cluster_size
+    return all_are_at_risk or ring.harmless(TRIED)

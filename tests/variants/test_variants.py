@@ -144,7 +144,7 @@ def test_a_ring_that_takes_its_time_is_found_by_a_cut_alone(here: whole_run.Plac
     site = here.inventory(SLOW_RING.blocks, **SLOW_RING.simulator, boot_seconds=40)
     outcome, _ = play(site, here, "quorum/test_partition.py::test_minority_stops_before_majority_starts")
     rejected = [test["reason"] for test in outcome.verdict["tests"] if test["verdict"] == "rejected"]
-    assert any("died too close to the moment at which others take over" in each for each in rejected), outcome.output
+    assert any("before other nodes may take over its guests" in each for each in rejected), outcome.output
 
 
 @pytest.mark.proof
