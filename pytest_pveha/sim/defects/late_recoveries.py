@@ -36,7 +36,7 @@ def unreachable_after_recovery(site: Site) -> None:
     "a rule allows only nodes that are in maintenance, until somebody ends it",
     caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
     verdict="rejected",
-    finds="not-fenced",
+    finds="recovery_time",
     long=True,
 )
 def no_node_for_five_minutes(site: Site) -> None:
