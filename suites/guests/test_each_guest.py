@@ -19,6 +19,7 @@ def test_killed(guest, home, faults, run, objectives):
     run.watch(guest)
     with faults.guest_killed(guest):
         run.expect(started_again(guest, on=home))
+        run.hold("10 s")  # its last good answer may still be from before the kill
         run.expect(answers(guest))
 
     run.claim(recovery_time([guest]), at_most=objectives.rto)

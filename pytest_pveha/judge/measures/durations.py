@@ -33,7 +33,7 @@ from pytest_pveha.judge.records import SECOND, TestFacts, known
 from pytest_pveha.judge.registry import Definition, HasSid, Measure
 from pytest_pveha.record.kinds import Samples
 from pytest_pveha.terms.changes import OTHERS
-from pytest_pveha.terms.placement import Placement
+from pytest_pveha.terms.placement import Placement, seen_name
 from pytest_pveha.terms.tasks import ASK_TO_MOVE, What
 
 STOPS: Final = 90 * SECOND
@@ -132,7 +132,7 @@ def _probe_recovery(test: TestFacts, probe: str, runs: Sequence[Samples], effect
     _good_before(probe, answers, begin, limit)
     first_bad = next((at for at, run in enumerate(answers) if run.answer == "bad" and run.last >= begin), None)
     if first_bad is None:
-        raise Inconclusive(f"probe {probe} saw no outage after the fault: it does not watch what was broken")
+        return _between_two_questions(test, probe, answers, low)
     bad, stretch = _lasting_stretch(answers, first_bad, high)
     if not stretch:
         return Recovery(bad.last, None)
@@ -146,6 +146,25 @@ def _probe_recovery(test: TestFacts, probe: str, runs: Sequence[Samples], effect
     if lost and stretch[-1].last - start.first < LASTING:  # it was away again, or out of sight, before it had lasted
         return Recovery(bad.last, None)
     return Recovery(bad.last, start.first_end)
+
+
+def _between_two_questions(test: TestFacts, probe: str, answers: Sequence[Samples], effect_low: int) -> Recovery:
+    """Return when a guest recovered that HA restarted before its probe noticed anything.
+
+    Only a probe through the guest's node certainly asks that guest. Another machine may answer at an address.
+    """
+    subject = answers[0].subject
+    starts = [seen for seen in test.told(seen_name("process_start", subject)) if seen.high >= effect_low]
+    if not starts or asked_by(test, probe) not in ("agent", "process"):
+        raise Inconclusive(f"probe {probe} saw no outage after the fault: it does not watch what was broken")
+    started = max(starts, key=lambda seen: seen.high)
+    since = [run for run in answers if run.last >= started.high]
+    if not since:
+        raise Inconclusive(f"probe {probe} was not asked after the guest's restart")
+    good = _surely_good(probe, since, test.limit(probe))
+    # The next question came within one gap, and had its answer within another.
+    answered = min(good.last_end, started.high + 2 * good.worst_gap)
+    return Recovery(min(seen.low for seen in starts), max(good.first_end, answered))
 
 
 def _good_before(probe: str, answers: Sequence[Samples], begin: int, limit: int) -> None:
