@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from functools import partial
+from functools import lru_cache, partial
 from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
@@ -375,6 +375,7 @@ class Storages:
         return bool(known) and known[-1][1] is None
 
 
+@lru_cache(maxsize=256)  # every write of a guest asks
 def _merged(spans: tuple[Stall, ...]) -> tuple[Stall, ...]:
     merged: list[Stall] = []
     for since, until in sorted(spans, key=lambda span: span[0]):
