@@ -4,7 +4,10 @@
 
 VENV := .venv
 BIN := $(VENV)/bin
-PIP := $(BIN)/python -m pip --disable-pip-version-check --quiet --quiet
+QUIETLY := --disable-pip-version-check --quiet --quiet
+PIP := $(BIN)/python -m pip $(QUIETLY)
+# Python compiles the modules that it imports, which are few of those installed.
+INSTALL := install --no-compile --require-hashes -r
 # One more than there are CPUs, because some tests wait. Each of them has to collect all tests.
 TESTERS ?= $(shell expr $$(nproc) + 1)
 LABS ?= 6
@@ -152,6 +155,7 @@ corpus-results: $(VENV)/dev.stamp
 # --- the virtual environment ------------------------------------------------------------------------------------
 # Made again whenever what it is made from has changed. The distribution's Python where it is 3.11 or newer, for one that
 # was compiled without profile-guided optimisation takes up to a fifth more; else the newest. PYTHON=… names another.
+# If that Python has a pip, it installs a current one, which is twice as fast as the one that comes with Python 3.11.
 
 define MAKE_VENV
 @if ! $(BIN)/python -c '' 2>/dev/null; then \
@@ -169,24 +173,27 @@ define MAKE_VENV
     exit 1; \
   fi; \
   echo "making $(VENV) with $$($$python --version)"; \
-  rm -rf $(VENV) && $$python -m venv $(VENV); \
+  rm -rf $(VENV) && $$python -m venv --without-pip $(VENV) || exit 1; \
+  if $$python -m pip --help 2>/dev/null | grep -q -e '--python '; then \
+    $$python -m pip --python $(BIN)/python $(QUIETLY) $(INSTALL) requirements-pip.lock; \
+  fi; \
 fi
+@test -x $(BIN)/pip3 || $(BIN)/python -m ensurepip --default-pip >/dev/null
 endef
 
-# --no-compile: Python compiles the modules that it imports, which are few of those installed.
 # pip uses one CPU, so our own files are compiled meanwhile. If that fails, they are compiled when they are imported.
 $(VENV)/run.stamp: requirements.lock pyproject.toml
 	$(MAKE_VENV)
 	@echo "installing requirements.lock"
 	@$(BIN)/python -m compileall -qq pytest_pveha & \
-	$(PIP) install --no-compile --require-hashes -r requirements.lock; status=$$?; wait; exit $$status
+	$(PIP) $(INSTALL) requirements.lock; status=$$?; wait; exit $$status
 	@$(PIP) install --no-compile --no-deps --no-build-isolation --editable .
 	@touch $@
 
 $(VENV)/dev.stamp: requirements-dev.lock $(VENV)/run.stamp
 	@echo "installing requirements-dev.lock"
 	@$(BIN)/python tests/precompile.py & \
-	$(PIP) install --no-compile --require-hashes -r requirements-dev.lock; status=$$?; wait; exit $$status
+	$(PIP) $(INSTALL) requirements-dev.lock; status=$$?; wait; exit $$status
 	@touch $@
 
 # --- upkeep -----------------------------------------------------------------------------------------------------
@@ -200,6 +207,7 @@ pages: $(VENV)/dev.stamp
 	$(BIN)/python docs/update_blocks.py
 
 lock:
+	echo pip | $(COMPILE) --upgrade - -o requirements-pip.lock >/dev/null
 	echo 'hatchling>=1.27' | $(COMPILE) --upgrade pyproject.toml - -o requirements.lock >/dev/null
 	$(COMPILE) --upgrade --extra dev -c requirements.lock pyproject.toml -o requirements-dev.lock >/dev/null
 

@@ -125,6 +125,7 @@ def pytest_configure(config: pytest.Config) -> None:
     if wanted:
         for marker in MARKERS:
             config.addinivalue_line("markers", marker)
+        _import_without_rewriting(config)
         from pytest_pveha.hooks.activation import activate, use_defaults
 
         if not configured:
@@ -147,6 +148,16 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, exitstatu
     command = shlex.join(["pytest", f"--pveha-inventory={inventory}", *suites, *marks])
     terminalreporter.write_line(f"There are no tests in {here}. To run the suites, type:")
     terminalreporter.write_line(f"  {command}", bold=True)
+
+
+def _import_without_rewriting(config: pytest.Config) -> None:
+    """Let Python import our package from its own bytecode. pytest still rewrites the asserts of the suites.
+
+    pytest would compile all of it again. That takes seconds, and in a read-only installation it happens in every run.
+    """
+    hook = config.pluginmanager.rewrite_hook
+    marked: set[str] = getattr(hook, "_must_rewrite", set())  # --assert=plain marks nothing
+    marked -= {name for name in marked if name.partition(".")[0] == __package__}
 
 
 def _names_site(config: pytest.Config) -> bool:

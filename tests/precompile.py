@@ -1,6 +1,5 @@
 """Fill pytest's cache of compiled files. Otherwise each worker of the first `make test` compiles all of them.
 
-pytest compiles plugins as it compiles tests, so it doesn't use Python's cache for our package either.
 The Makefile runs this beside pip, which leaves a CPU idle. pytest has no public way to compile without importing.
 """
 
@@ -24,5 +23,5 @@ def precompile(source):
 
 if __name__ == "__main__":
     gc.disable()
-    for path in (*ROOT.glob("tests/**/test_*.py"), *ROOT.glob("pytest_pveha/**/*.py")):
+    for path in ROOT.glob("tests/**/test_*.py"):
         precompile(path)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import signal
 import subprocess
+from importlib import import_module
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -12,6 +13,8 @@ from pytest_pveha.cli import acceptance
 from pytest_pveha.cli.output import say
 
 REPORTS = Path("reports")
+_FOR_THE_RECORD = ("pytest_pveha.acceptance.folder", "pytest_pveha.run.present", "pytest_pveha.run.evidence")
+"""Modules that take seconds to import, which another CPU does while the tests run."""
 
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -69,6 +72,8 @@ def _pytest(words: list[str]) -> int:
         signal.signal(signal.SIGINT, signal.SIG_IGN)  # the terminal sends Ctrl-C to pytest, too
         for number in (signal.SIGTERM, signal.SIGHUP):
             signal.signal(number, lambda sent, _: process.send_signal(sent))
+        for module in _FOR_THE_RECORD:
+            import_module(module)
     for number, handler in handlers.items():
         signal.signal(number, handler)
     return process.returncode if process.returncode >= 0 else 128 - process.returncode

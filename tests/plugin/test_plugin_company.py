@@ -139,6 +139,22 @@ def calm(bench: Bench) -> Bench:
     return bench
 
 
+LOADERS = """
+import sys
+
+def pytest_collection_finish(session):
+    modules = sys.modules["pytest_pveha.run.run"], session.items[0].module
+    print("LOADERS", *(type(module.__loader__).__name__ for module in modules))
+"""
+
+
+@pytest.mark.slow
+def test_pytest_compiles_the_tests_but_not_our_package(calm: Bench) -> None:
+    (calm.project / "conftest.py").write_text(LOADERS)
+    result = calm.pytest("--pveha-inventory=sim.yml", "--collect-only", everything=True, cold=True)
+    assert "LOADERS SourceFileLoader AssertionRewritingHook" in result.out, result.text
+
+
 @pytest.mark.slow
 def test_ansible_owns_inventory_and_we_read_it(calm: Bench) -> None:
     """With pytest-ansible, whose --inventory it is, ours is found by the same option and the run is accepted."""

@@ -112,12 +112,12 @@ def test_every_suite_folder_is_a_package() -> None:
     assert [folder for folder in folders if not (folder / "__init__.py").is_file()] == []
 
 
-@pytest.mark.parametrize("file", ["requirements.lock", "requirements-dev.lock"])
+@pytest.mark.parametrize("file", ["requirements.lock", "requirements-dev.lock", "requirements-pip.lock"])
 def test_locks_are_hashed_and_name_no_host(file: str) -> None:
     """Every line belongs to a pinned requirement with its hashes: no URL, no index, no path."""
     text = (ROOT / file).read_text(encoding="utf-8")
     assert REQUIREMENT.sub("", text).strip() == ""
-    assert len(locked(file)) > 20
+    assert locked(file)
 
 
 def test_locks_cover_what_is_declared() -> None:

@@ -83,11 +83,11 @@ def test_no_name_of_a_site_leads_out_of_the_state(tmp_path: Path, site: str) -> 
     assert [path.parent.name for path in (tmp_path / "state").rglob("*.lock")] == ["lease"]
 
 
-@pytest.mark.parametrize("name", ["requirements.lock", "requirements-dev.lock"])
+@pytest.mark.parametrize("name", ["requirements.lock", "requirements-dev.lock", "requirements-pip.lock"])
 def test_every_requirement_is_locked_with_its_hashes(name: str) -> None:
     """Each has an exact version and one hash or more, and none comes from elsewhere than the index."""
     entries = re.split(r"\n(?=[^\s#])", "\n" + (ROOT / name).read_text("utf-8"))[1:]
-    assert len(entries) > 20
+    assert entries
     for entry in entries:
         assert re.match(r"[A-Za-z0-9._-]+(\[[a-z,]+\])?==[^ \n]+", entry), entry
         assert "--hash=sha256:" in entry, entry
