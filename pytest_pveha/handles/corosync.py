@@ -31,7 +31,7 @@ Measured: 8.0 to 8.5 s with 3.65 s of token and 4.38 s of consensus.
 """
 
 REJOIN = 4.0
-"""Seconds within which separated nodes form one ring again (seen: 2.2 to 4.1 s)."""
+"""Seconds within which separated nodes with a short token timeout form one ring again (seen: 2.2 to 4.1 s)."""
 
 DEVICE_WAIT = 30.0
 """Seconds that votequorum waits for a quorum device in a new membership (corosync-qdevice(8), sync_timeout)."""
@@ -106,14 +106,24 @@ class Ring:
         return self.settles - MARGIN
 
     @property
+    def rejoins(self) -> float:
+        """Return the seconds from the end of a cut until the nodes find each other again.
+
+        knet pings four times per token timeout (corosync.conf(5)), and uses a link again after the third answer.
+        Measured: docs/reference/proven.md.
+        """
+        return max(REJOIN, self.token)
+
+    @property
     def blip(self) -> float:
         """Return the length of a cut that resets no node, because quorum returns before a watchdog reacts."""
-        return min(ENOUGH, UNHARMED - self.consensus - REJOIN)
+        left = max(0.0, UNHARMED - self.consensus - self.rejoins)
+        return min(ENOUGH, left)
 
     @property
     def undone_by(self) -> float:
         """Return the seconds after which the nodes heal a short cut by themselves, still without a reset."""
-        return WATCHDOG_GIVES_UP - self.consensus - REJOIN - LATE
+        return WATCHDOG_GIVES_UP - self.consensus - self.rejoins - LATE
 
     def harmless(self, seconds: float) -> bool:
         """Return whether a cut of that length is healed before a watchdog reacts."""

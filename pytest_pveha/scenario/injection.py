@@ -280,4 +280,5 @@ def is_tried_first(reach: Reach, ring: corosync.Ring, cluster_size: int) -> bool
     if len(reach.nodes) <= 1:
         return False
     all_are_at_risk = reach.quorum.intended or len(reach.nodes) == cluster_size
-    return all_are_at_risk or ring.harmless(TRIED)
+    longest_stall = ring.forms + ring.consensus  # the nodes return at the last moment, and all must agree again
+    return all_are_at_risk or longest_stall <= corosync.WATCHDOG_GIVES_UP

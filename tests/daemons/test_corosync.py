@@ -121,7 +121,7 @@ def test_a_minority_loses_quorum_in_its_time(trio: Cluster, direction: str) -> N
     assert where == sorted(where)
     with pytest.raises(PreflightRefused, match=TAG):
         cut.preflight(trio.observer)
-    print(f"one ring again after {undone(trio, cut):.2f} s, {corosync.REJOIN} expected")
+    print(f"one ring again after {undone(trio, cut):.2f} s, {RING.rejoins} expected")
 
 
 def test_one_of_a_pair_is_left_out_and_the_others_get_no_rest(trio: Cluster) -> None:

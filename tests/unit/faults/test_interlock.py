@@ -557,7 +557,7 @@ def test_a_site_that_is_reset_for_want_of_quorum_loses_its_storage_and_says_so()
 
 @pytest.mark.parametrize(
     ("token", "seconds", "refused"),
-    [(3.125, 40, False), (3.65, 39.6, False), (3.65, 40, True), (10, 30, False), (10, 33, True)],
+    [(3.125, 40, False), (3.65, 39.6, False), (3.65, 40, True), (10, 26, False), (10, 27, True)],
 )
 def test_a_brief_cut_is_over_before_a_watchdog_minds(token: float, seconds: float, refused: bool) -> None:
     """Its end, a consensus and a rejoin later, comes within 50 s of it; else it is refused, with the figures."""

@@ -225,7 +225,7 @@ def _config(draw: Draw) -> Case:
 
 def _brief(draw: Draw) -> Case:
     token, seconds = draw(st.floats(1, 10)), draw(st.floats(1, 60))
-    left = 50 - 1.2 * token - 4 - 2
+    left = 50 - 1.2 * token - max(4, token) - 2
     return replace(MINE, totem=Totem(token)), replace(ONE, act=Act(undone_by=seconds)), seconds > left
 
 

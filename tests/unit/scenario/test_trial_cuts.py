@@ -15,6 +15,8 @@ USUAL, SLOW = Ring(4.95, device=False), Ring(17.7, device=False)
     [
         (Reach(frozenset("a")), USUAL, False),
         (Reach(frozenset("ab")), USUAL, True),
+        (Reach(frozenset("ab")), Ring(13.4), True),
+        (Reach(frozenset("ab")), Ring(15.5), False),
         (Reach(frozenset("ab")), SLOW, False),
         (Reach(frozenset("abcde")), SLOW, True),
         (Reach(frozenset("abc"), quorum=QuorumLoss(intended=True)), SLOW, True),

@@ -224,7 +224,7 @@ def brief(survey: VoteSurvey, reach: Reach) -> Objections:
     ring = corosync.Ring.of(survey.totem)
     if reach.act.undone_by and not ring.harmless(reach.act.undone_by):
         figures = (
-            f"rejoining takes up to {ring.consensus + corosync.REJOIN:.1f} s, and a watchdog may fire "
+            f"rejoining takes up to {ring.consensus + ring.rejoins:.1f} s, and a watchdog may fire "
             f"{corosync.WATCHDOG_GIVES_UP:g} s after the cut"
         )
         yield CUT_TOO_LONG("", figures, seconds=reach.act.undone_by)
