@@ -132,7 +132,7 @@ def _probe_recovery(test: TestFacts, probe: str, runs: Sequence[Samples], effect
     _good_before(probe, answers, begin, limit)
     first_bad = next((at for at, run in enumerate(answers) if run.answer == "bad" and run.last >= begin), None)
     if first_bad is None:
-        return _between_two_questions(test, probe, answers, low)
+        return _between_two_questions(test, probe, answers)
     bad, stretch = _lasting_stretch(answers, first_bad, high)
     if not stretch:
         return Recovery(bad.last, None)
@@ -148,14 +148,16 @@ def _probe_recovery(test: TestFacts, probe: str, runs: Sequence[Samples], effect
     return Recovery(bad.last, start.first_end)
 
 
-def _between_two_questions(test: TestFacts, probe: str, answers: Sequence[Samples], effect_low: int) -> Recovery:
-    """Return when a guest recovered that HA restarted before its probe noticed anything.
+def _between_two_questions(test: TestFacts, probe: str, answers: Sequence[Samples]) -> Recovery:
+    """Return when a killed guest recovered that HA restarted before its probe noticed anything.
 
     Only a probe through the guest's node certainly asks that guest. Another machine may answer at an address.
     """
     subject = answers[0].subject
+    fault, effect_low, _ = effect_of(test)
+    was_killed = fault.proves == "guest-killed" and subject in fault.of  # a live migration starts a process too
     starts = [seen for seen in test.told(seen_name("process_start", subject)) if seen.high >= effect_low]
-    if not starts or asked_by(test, probe) not in ("agent", "process"):
+    if not was_killed or not starts or asked_by(test, probe) not in ("agent", "process"):
         raise Inconclusive(f"probe {probe} saw no outage after the fault: it does not watch what was broken")
     started = max(starts, key=lambda seen: seen.high)
     since = [run for run in answers if run.last >= started.high]

@@ -259,13 +259,16 @@ def test_recovery_time(plan: list[tuple[str, float, float]], expected: tuple[flo
     assert (measured.low, measured.high) == expected
 
 
-def never_silent(kind: str, started: float, *streaks: tuple[float, float]) -> TestFacts:
+def never_silent(kind: str, started: float, *streaks: tuple[float, float], proves: str = "guest-killed") -> TestFacts:
     """Return a test whose probe asked every 4 s and got only good answers, while the guest's process started then."""
     probe = f"{kind}:vm:101"
     entries = [entry for entry in accepted_run() if entry.kind not in ("samples", "seen")]
     entries = changed(entries, "watch", probe=probe, what=kind, period_ms=4000)
     start = seen("process_start/vm:101@pve1", None, "started", started - 1, started)
-    return facts([*entries, start, *(samples(probe, GOOD, *streak, worst_gap=4 * S) for streak in streaks)])
+    test = facts([*entries, start, *(samples(probe, GOOD, *streak, worst_gap=4 * S) for streak in streaks)])
+    (broken,) = test.faults
+    broken.proves, broken.of = proves, ("vm:101",)
+    return test
 
 
 @pytest.mark.parametrize(
@@ -283,6 +286,11 @@ def test_a_restart_between_two_questions_is_timed_by_the_new_process(streaks, hi
 def test_good_answers_are_no_recovery_unless_they_come_from_a_new_process(kind, started, last, why):
     with pytest.raises(Inconclusive, match=why):
         judge_recovery_time(never_silent(kind, started, (-30, last)), "vm:101", {})
+
+
+def test_a_live_migration_is_no_recovery():
+    with pytest.raises(Inconclusive, match="saw no outage"):
+        judge_recovery_time(never_silent("agent", 3, (-30, 30), proves="guest-moved"), "vm:101", {})
 
 
 def test_good_answers_before_the_fault_surely_bit_are_no_recovery() -> None:
