@@ -490,4 +490,4 @@ def _tried(test: TestFacts) -> set[str]:
 
 def _short(test: str) -> str:
     """Return a test's id without what comes before ``suites/``."""
-    return f"/{test}".rpartition("/suites/")[2]
+    return f"/{test}".rpartition("/suites/")[2].removeprefix("/")

@@ -35,7 +35,6 @@ ABOUT_THE_TEST = {
 """Defects for which a fault is refused, although nothing is wrong with the cluster's HA."""
 
 OTHER_CODES = {
-    "two-mons-only": ("ceph-mons", "ceph for guests"),
     "survivor-nearly-full": ("ceph-one-osd", "ceph for guests"),
     "copies-share-a-host": ("ceph-failure-domain", "ceph for guests"),
     "restore-key-missing": ("restore-key", "backups"),

@@ -33,7 +33,6 @@ OTHERWISE = {
     "guest-migration-fails": {"test": EACH_GUEST.format("migrated_there_and_back"), "finds": "migration-trial-failed"},
     "guest-does-not-restart": {"finds": "ha-gave-up"},
     "cut-takes-more": {"test": "suites/quorum/test_partition.py::test_minority_stops_before_majority_starts[other-1]"},
-    "two-mons-only": {"finds": "ceph-mons"},  # the node without a monitor is taken
     "fences-late": {"test": POWER_LOSS, "finds": "recovery_time"},
     "rules-not-obeyed": {"test": "suites/nodes/test_failback.py::test_failback[other-1]", "finds": "misplaced"},
     "nfs-stale-after-return": {"test": ONE_NODE},

@@ -344,9 +344,9 @@ def osd_grace_too_long(site: Site) -> None:
 @defect(
     "there are two mons: the loss of either stops all changes of Ceph (with a `ceph` block)",
     "the third was removed with its node, and never made anew",
-    caught_by="suites/storage/test_ceph_host_loss.py::test_ceph_survives_the_loss_of_a_host[other-1]",
-    verdict="not proven",
-    finds="ceph-mons-too-few",
+    caught_by="suites/readiness/test_ceph_readiness.py::test_ceph_is_ready[ceph-mons]",
+    verdict="rejected",
+    finds="ceph-mons",
     site="ceph for guests",
 )
 def two_mons_only(site: Site) -> None:
