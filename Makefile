@@ -42,7 +42,7 @@ help:
 	@echo "make proof     hours of checks on simulated sites: every test on healthy sites and with every planted defect,"
 	@echo "               runs killed at every step, random scenarios (SCENARIOS=$(SCENARIOS)), and measured times"
 	@echo "               against the truth; generated healthy sites (SEEDS=$(SEEDS), PRESET=$(PRESET) or night);"
-	@echo "               STRIKES=K/N plays every N-th case from the K-th on;"
+	@echo "               STRIKES=K/N plays every N-th case from the K-th on, and TESTS=PATH only that file or folder;"
 	@echo "               the tables are in $(PROOF)/tables.md"
 	@echo "make corpus    play the demo's night, every planted defect and every healthy site again, and store their journals in"
 	@echo "               tests/corpus (half an hour); ONLY=NAME plays the defects and sites with that name"
@@ -136,7 +136,7 @@ PRESET ?= quick
 proof: $(VENV)/dev.stamp
 	@mkdir -p $(PROOF) && rm -f $(PROOF)/*.jsonl
 	@SCENARIOS=$(SCENARIOS) SEEDS=$(SEEDS) PRESET=$(PRESET) PROOF_TABLES=$(CURDIR)/$(PROOF) \
-	$(BIN)/pytest tests -q -W error -n $(TESTERS) -m proof; status=$$?; \
+	$(BIN)/pytest $(TESTS) -q -W error -n $(TESTERS) -m proof; status=$$?; \
 	$(BIN)/python benchmarks/tables.py $(PROOF); exit $$status
 	$(BIN)/python benchmarks/figures.py --only truth --seeds 200
 

@@ -15,11 +15,13 @@ from cli_kit import Shell, new_shell
 from plugin_kit import Bench
 from releases import RELEASES, SITES, unpacked
 
+from tests.proof import quick_first
+
 collect_ignore_glob = ["*/suite/*"]
 """The user's suites: test_released_suite.py runs them, on a site."""
 
 
-@pytest.fixture(params=RELEASES, ids=lambda path: path.name)
+@pytest.fixture(params=quick_first(1, RELEASES), ids=lambda path: path.name)
 def release(request: pytest.FixtureRequest) -> Path:
     """The folder of what one earlier version promised and wrote."""
     found: Path = request.param

@@ -68,6 +68,7 @@ def played(request: pytest.FixtureRequest) -> Iterator[Played]:
         )
 
 
+@pytest.mark.slow
 def test_a_users_suite_runs_as_it_did(played: Played) -> None:
     """It is accepted, beside the earlier run, and leaves what that one left; one test, for it is one run."""
     the_suite_is_accepted(played)

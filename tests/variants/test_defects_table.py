@@ -41,7 +41,7 @@ def test_every_defect_names_a_suite_that_exists() -> None:
     """What must catch it is among the tests of the table."""
     suites = {f"suites/{test.partition('::')[0]}" for test in suite_tests()}
     harmless = {
-        *(f"suites/readiness/test_{name}.py" for name in ("bonds", "interlock", "readiness")),
+        *(f"suites/readiness/test_{name}.py" for name in ("bonds", "ceph_readiness", "interlock", "readiness")),
         "suites/stretched/test_latency.py",
     }
     assert {defect.caught_by for defect in BY_SUITES.values()} <= suites | harmless

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import stat
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -96,9 +97,9 @@ def test_every_requirement_is_locked_with_its_hashes(name: str) -> None:
 
 def test_what_is_installed_is_what_is_locked() -> None:
     """The Makefile installs by hash, but for the project itself, and that without looking for more."""
-    lines = [
-        line for line in (ROOT / "Makefile").read_text("utf-8").splitlines() if " install " in line and "PIP" in line
-    ]
-    assert len(lines) >= 3
+    make = ["make", "--dry-run", "--always-make", ".venv/dev.stamp"]
+    commands = subprocess.run(make, cwd=ROOT, capture_output=True, text=True, check=True).stdout
+    lines = [line for line in commands.splitlines() if " install " in line and "-m pip " in line]
+    assert len(lines) >= 4
     for line in lines:
         assert "--require-hashes -r requirements" in line or "--no-deps --no-build-isolation --editable ." in line
