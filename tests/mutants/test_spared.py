@@ -36,7 +36,7 @@ OTHERWISE = {
     "fences-late": {"test": POWER_LOSS, "finds": "recovery_time"},
     "rules-not-obeyed": {"test": "suites/nodes/test_failback.py::test_failback[other-1]", "finds": "misplaced"},
     "nfs-stale-after-return": {"test": ONE_NODE},
-    "ha-thrashes-in-stall": {"test": ONE_NODE},
+    "ha-thrashes-in-stall": {"test": ONE_NODE, "finds": "bystander-restarted"},
     "guests-give-up-on-stall": {"test": ONE_NODE, "site": "san"},  # a bare LUN takes no test guest
 }
 """How a defect is caught differently than on production guests."""
