@@ -53,5 +53,7 @@ def test_a_healthy_site_is_accepted(suite: Any, blocks: dict[str, Any], here: Pl
     outcome = whole_run.run(inventory, here, "-m", "destructive or readiness", suites=suite)
     told = {test["id"].partition("::")[2]: (test["verdict"], test["reason"]) for test in outcome.verdict["tests"]}
     ran = {name: verdict for name, (verdict, _) in told.items() if name}
+    if suite is GUESTS:
+        assert ran.pop("test_in_its_turn_after_others[fullest]") == "not applicable", "so few guests all start at once"
     assert ran
     assert set(ran.values()) == {"accepted"}, told
