@@ -43,6 +43,7 @@ from pytest_pveha.scenario.site_ring import SiteRing
 from pytest_pveha.scenario.target_needs import ha_guests
 from pytest_pveha.selection.preset import RESTORE_ALL
 from pytest_pveha.selection.suite_test import SuiteTest, suite_test
+from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.left_out import MASTER_NOT_MOVED
 
@@ -309,8 +310,9 @@ def max_workers(site: Site, nodes: Nodes, victim: Node, residents: Guests) -> in
     workers = site.cluster.max_workers()
     at_once = workers * (len(nodes) - 1)
     if len(residents) <= at_once:
+        running = counted(len(residents), "HA guest", "HA guests")
         pytest.skip(
-            f"not applicable: {victim.name}, the fullest node, runs {len(residents)} HA guests of the inventory, and "
+            f"not applicable: {victim.name}, the fullest node, runs {running} of the inventory, and "
             f"the others start {at_once} at once (max_workers {workers})"
         )
     return workers
