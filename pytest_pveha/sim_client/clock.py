@@ -312,14 +312,16 @@ class _Side:
         self._thread.start()
 
     def _run(self) -> None:
-        participant = self._clock._enter(self._name)
+        # If the site has ended, the main thread says so.
+        with contextlib.suppress(Unreachable), contextlib.closing(self._clock._enter(self._name)) as participant:
+            self._work()
+            participant.send(op="leave")
+
+    def _work(self) -> None:
         try:
             self._body()
         except BaseException as error:  # join() raises it
             self._error = error
-        finally:
-            participant.send(op="leave")
-            participant.close()
 
     def wake(self) -> None:
         self._clock._me().send(op="wake", name=self._name)

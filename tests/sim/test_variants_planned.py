@@ -139,4 +139,7 @@ def test_guests_go_where_their_rules_want_them(ha: dict[str, Any]) -> None:
 def test_containers_restart_where_vms_would_move(suite: str) -> None:
     """A site whose guests are containers: they are down for a moment, and nobody calls that harm."""
     outcome = green(suite, "-k", "other", blocks={"guests": CONTAINERS}, shutdown_policy="migrate")
-    assert set(verdicts(outcome).values()) == {"accepted"}
+    results = verdicts(outcome)
+    if suite == "test_maintenance.py":
+        assert results.pop("test_loss_while_another_node_is_off") == "not applicable", "three nodes can't lose two"
+    assert set(results.values()) == {"accepted"}
