@@ -31,7 +31,7 @@ Measured: 8.0 to 8.5 s with 3.65 s of token and 4.38 s of consensus.
 """
 
 REJOIN = 4.0
-"""Seconds within which separated nodes with a short token timeout form one ring again (seen: 2.2 to 4.1 s)."""
+"""Seconds that nodes need to rejoin after a cut, if the token timeout is short. We measured 2.2 to 4.1 s."""
 
 DEVICE_WAIT = 30.0
 """Seconds that votequorum waits for a quorum device in a new membership (corosync-qdevice(8), sync_timeout)."""

@@ -149,7 +149,7 @@ def _probe_recovery(test: TestFacts, probe: str, runs: Sequence[Samples], effect
 
 
 def _between_two_questions(test: TestFacts, probe: str, answers: Sequence[Samples]) -> Recovery:
-    """Return when a killed guest recovered that HA restarted before its probe noticed anything.
+    """Return when a killed guest recovered, if HA restarted it before its probe noticed the outage.
 
     Only a probe through the guest's node certainly asks that guest. Another machine may answer at an address.
     """
@@ -164,7 +164,7 @@ def _between_two_questions(test: TestFacts, probe: str, answers: Sequence[Sample
     if not since:
         raise Inconclusive(f"probe {probe} was not asked after the guest's restart")
     good = _surely_good(probe, since, test.limit(probe))
-    # The next question came within one gap, and had its answer within another.
+    # The probe asked again at most one gap after the start, and the guest responded at most one gap later.
     answered = min(good.last_end, started.high + 2 * good.worst_gap)
     return Recovery(min(seen.low for seen in starts), max(good.first_end, answered))
 

@@ -260,7 +260,7 @@ def test_recovery_time(plan: list[tuple[str, float, float]], expected: tuple[flo
 
 
 def never_silent(kind: str, started: float, *streaks: tuple[float, float], proves: str = "guest-killed") -> TestFacts:
-    """Return a test whose probe asked every 4 s and got only good answers, while the guest's process started then."""
+    """Return a test in which the guest responds to every probe. Its process starts at the second ``started``."""
     probe = f"{kind}:vm:101"
     entries = [entry for entry in accepted_run() if entry.kind not in ("samples", "seen")]
     entries = changed(entries, "watch", probe=probe, what=kind, period_ms=4000)

@@ -7,7 +7,7 @@ from pytest_pveha.handles.corosync import Ring
 from pytest_pveha.scenario.injection import is_tried_first
 
 USUAL, SLOW = Ring(4.95, device=False), Ring(17.7, device=False)
-"""With the second token timeout, a cut of 25 s stalled five nodes of corosync 3.1.7 for 54 s."""
+"""With a token timeout of 17.7 s, a cut of 25 s stalled five nodes of corosync 3.1.7 for 54 s."""
 
 
 @pytest.mark.parametrize(
