@@ -34,7 +34,7 @@ LOST = 60_000
 class _Participant:
     """One thread's connection to the site, and the time of its last grant."""
 
-    def __init__(self, address: Path, name: str, rank: int) -> None:
+    def __init__(self, address: Path, name: str) -> None:
         self.name = name
         self.now = 0
         self.asks: set[int] = set()
@@ -49,8 +49,11 @@ class _Participant:
         except OSError as error:
             self.close()
             raise Unreachable(f"the simulated site at {address} does not answer ({error.strerror})") from error
+
+    def enter(self, rank: int) -> None:
+        """Say hello, and wait for the first turn."""
         try:
-            self.send(op="hello", name=name, rank=rank, pid=os.getpid())
+            self.send(op="hello", name=self.name, rank=rank, pid=os.getpid())
             self.await_grant()
         except BaseException:
             self.close()
@@ -180,7 +183,8 @@ class SiteClock:
         self._address = address
         self._epoch = epoch_utc * SECOND
         self._mine = threading.local()
-        self._main = _Participant(address, name, MAIN_RANK)
+        self._main = _Participant(address, name)
+        self._main.enter(MAIN_RANK)
         self._main_thread = threading.current_thread()
         self._mine.participant = self._main
         self._interrupted = False
@@ -270,14 +274,19 @@ class SiteClock:
     def spawn(self, name: str, body: Callable[[], None]) -> Task:
         parent = self._me()
         self._spawned += 1
-        unique = f"{self._main.name}/{name}-{self._spawned}"
-        parent.send(op="announce", name=unique, rank=SIDE_RANK)
-        parent.receive()
-        return _Side(self, unique, body)
+        # It connects first, because the site would wait for ever for an announced thread that can't.
+        child = _Participant(self._address, f"{self._main.name}/{name}-{self._spawned}")
+        try:
+            parent.send(op="announce", name=child.name, rank=SIDE_RANK)
+            parent.receive()
+        except Unreachable:
+            child.close()
+            raise
+        return _Side(self, child, body)
 
-    def _enter(self, name: str) -> _Participant:
-        self._mine.participant = _Participant(self._address, name, SIDE_RANK)
-        return self._me()
+    def _enter(self, participant: _Participant) -> None:
+        self._mine.participant = participant
+        participant.enter(SIDE_RANK)
 
     def interrupt(self) -> None:
         self._interrupted = True
@@ -303,17 +312,18 @@ class SiteClock:
 class _Side:
     """A thread beside the main one. They run in turns."""
 
-    def __init__(self, clock: SiteClock, name: str, body: Callable[[], None]) -> None:
+    def __init__(self, clock: SiteClock, participant: _Participant, body: Callable[[], None]) -> None:
         self._clock = clock
-        self._name = name
+        self._name = participant.name
         self._body = body
         self._error: BaseException | None = None
-        self._thread = threading.Thread(target=self._run, name=name, daemon=True)
+        self._thread = threading.Thread(target=self._run, args=(participant,), name=self._name, daemon=True)
         self._thread.start()
 
-    def _run(self) -> None:
+    def _run(self, participant: _Participant) -> None:
         # If the site has ended, the main thread says so.
-        with contextlib.suppress(Unreachable), contextlib.closing(self._clock._enter(self._name)) as participant:
+        with contextlib.suppress(Unreachable), contextlib.closing(participant):
+            self._clock._enter(participant)
             self._work()
             participant.send(op="leave")
 

@@ -431,6 +431,19 @@ def test_a_site_that_ended_is_named(tmp_path: Path) -> None:
         SiteClock(tmp_path / "nothing", EPOCH)
 
 
+def test_a_thread_that_cannot_reach_the_site_fails_at_once_and_holds_up_nobody(place: Place) -> None:
+    clock = place.clock()
+    elsewhere = place.address.rename(place.address.with_name("elsewhere"))
+    try:
+        with pytest.raises(Unreachable, match="does not answer"):
+            clock.spawn("side", lambda: None)
+        clock.sleep(1)
+        assert clock.now().mono == SECOND
+    finally:
+        elsewhere.rename(place.address)
+        clock.close()
+
+
 def test_a_refused_run_and_an_ended_site_leave_no_descriptor_open(tmp_path: Path) -> None:
     """Who is refused lets go of its socket, and a closed baton of all of its own."""
     before = set(os.listdir("/proc/self/fd"))  # noqa: PTH208
