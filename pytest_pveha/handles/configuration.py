@@ -18,7 +18,7 @@ from pytest_pveha.errors import ProtocolError, SiteError
 from pytest_pveha.handles.digests import digested
 from pytest_pveha.handles.leftovers import TAG
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.shell import quote
+from pytest_pveha.handles.shell import piped, quote
 from pytest_pveha.handles.shell_reading import Answers, Reading, printed, whatever_printed
 from pytest_pveha.handles.storages import MOUNTED_AT, mounts
 from pytest_pveha.terms.identity import without_identity
@@ -62,11 +62,13 @@ _NOT_MOUNTED = frozenset({"noauto", "x-systemd.automount"})
 
 _REQUEST = re.compile(r'^\S+ - (\S+) \[([^\]]+)\] "(?:POST|PUT|DELETE) /api2/[a-z]+(/[^ ?"]*)[^"]*" 2[0-9][0-9] ')
 _WRITES = '"(POST|PUT|DELETE) /api2/'
+_TO_AGENTS = '"POST /api2/[a-z]+/nodes/[^/]+/qemu/[0-9]+/agent/'
+"""Requests that change no configuration. Our own probes fill the log with them."""
 
 
 def _lines(name: str) -> Reading[list[str]]:
     """Return a reading of the log's lines about writes; none if there is no such log."""
-    line = quote("grep", "-E", _WRITES, name)
+    line = piped(quote("grep", "-E", _WRITES, name), quote("grep", "-vE", _TO_AGENTS))
     return Reading(lambda _: line, lambda node, result: result.stdout.decode(errors="replace").split("\n"))
 
 

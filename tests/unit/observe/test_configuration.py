@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import subprocess
 from copy import deepcopy
 from dataclasses import replace
 from typing import Any
@@ -233,6 +234,22 @@ def test_what_was_typed_is_in_the_journal_and_the_clusters_log(log: str, more: l
 
     typed = ChangeRequest("root@pam", 10.5, "/nodes/localhost/qemu/101/config", frozenset({"memory", "net1", "cpu"}))
     assert files.writes(fake_node(ask_all=ask_all), 5.0, SOON) == [typed, *more]
+
+
+def test_requests_to_guest_agents_stay_on_the_node(tmp_path) -> None:
+    """Our probes ping each agent all night. No such request changes the configuration."""
+    requests = [
+        "POST /api2/json/nodes/n1/qemu/101/agent/ping",
+        "POST /api2/json/nodes/n1/qemu/101/agent/exec",
+        "GET /api2/json/nodes/n1/qemu/101/config",
+        "PUT /api2/extjs/nodes/agent/qemu/101/config",
+        "DELETE /api2/json/storage/agent",
+    ]
+    lines = [f'::1 - eve@pam [02/01/2026:08:00:00 +0000] "{request} HTTP/1.1" 200 13' for request in requests]
+    log = tmp_path / "access.log"
+    log.write_text("\n".join(lines))
+    sent = subprocess.check_output(["sh", "-c", files._lines(str(log)).line(1)], text=True)
+    assert sent.splitlines() == lines[3:]
 
 
 def test_a_request_explains_only_the_settings_that_its_log_line_names() -> None:
