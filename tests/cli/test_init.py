@@ -286,6 +286,7 @@ def test_groups_and_redfish(tmp_path: Path) -> None:
     assert (simulator.version, list(simulator.groups)) == ("8.4.14", ["left"])
 
 
+@pytest.mark.slow
 def test_without_ssh(somebody: Somebody, tmp_path: Path) -> None:
     """What only the nodes know is marked as not read, each node is asked to log in once, and the rest is there."""
     key = tmp_path / "key"

@@ -616,6 +616,7 @@ def test_ipmitool_takes_over(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> N
     assert bench.machine.commands == ["off", "on"]
 
 
+@pytest.mark.slow
 @needs_ipmitool
 @pytest.mark.parametrize("suite", [3, 17])
 @pytest.mark.parametrize("by_tool", [False, True])

@@ -673,6 +673,7 @@ def test_unusable_files_are_the_users_to_mend(bench: Bench, tmp_path: Path) -> N
             bench.ssh(**changed).run("true", deadline=bench.within())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["openssh", "pkcs1-pem"])
 @pytest.mark.parametrize(
     "change", [lambda raw: BOM + raw, lambda raw: raw.replace(b"\n", b"\r\n")], ids=["BOM", "CRLF"]

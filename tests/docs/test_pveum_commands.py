@@ -90,6 +90,7 @@ NOT_ASKED = {"Mapping.Audit", "Mapping.Use", "SDN.Use"}
 """Needed only for guests with mapped devices or SDN networks, which the small site doesn't have."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("privilege", sorted({*RUNS, *RESTORES} - NOT_ASKED))
 def test_no_right_is_too_much(privilege: str) -> None:
     """Without any one of them, more is refused than without the other role."""

@@ -36,6 +36,7 @@ def drawn(inside: Inside, *words: str) -> list[str]:  # noqa: F811
     return collected(inside(*LISTED, *words))
 
 
+@pytest.mark.slow
 def test_a_campaign_draws_from_what_is_selected(inside: Inside) -> None:  # noqa: F811
     """So many scenarios by their steps, the same for the same seed, of all targets, and of nothing left out."""
     Path("suites/test_it.py").write_text(HEAD + SUITE)

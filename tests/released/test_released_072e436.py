@@ -44,6 +44,7 @@ def site(tmp_path: Path) -> Path:
     return unpack(RELEASE / "run.tar.xz", tmp_path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("run", RUNS)
 def test_a_run_is_verified_under_its_own_rules(shell: Shell, site: Path, run: str) -> None:
     """By the signers that came with the inventory; its verdict holds to today's schema."""
@@ -71,6 +72,7 @@ def test_two_runs_are_compared(shell: Shell, site: Path) -> None:
     assert len(done.lines) > 1
 
 
+@pytest.mark.slow
 def test_all_runs_count_with_or_without_their_store(site: Path) -> None:
     """The next run is compared with the pinned one."""
     reports = site / "reports"
@@ -154,6 +156,7 @@ def test_an_inventory_of_init_is_valid(shell: Shell, inventory: Path, name: str)
     assert done.code == 0, done.out + done.err
 
 
+@pytest.mark.slow
 def test_the_record_gives_a_simulated_copy(shell: Shell, inventory: Path) -> None:
     """It has the guest without HA, which only the record knows."""
     done = shell.pveha("simulate", inventory, "--output", "copy.yml")

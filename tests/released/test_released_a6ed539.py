@@ -36,6 +36,7 @@ def test_run_and_record_are_verified(shell: Shell, site: Path, folder: str) -> N
     assert done.lines[-1].startswith("VERIFIED: ")
 
 
+@pytest.mark.slow
 def test_the_run_counts_in_a_new_record(shell: Shell, site: Path) -> None:
     """The new record rests on it, gives the classic tests the same verdicts, and keeps the keys of the old one."""
     done = shell.pveha("acceptance", "site.yml")
@@ -48,6 +49,7 @@ def test_the_run_counts_in_a_new_record(shell: Shell, site: Path) -> None:
     assert list(lost(shape(then), shape(now))) == []
 
 
+@pytest.mark.slow
 def test_the_run_counts_for_its_node_with_or_without_the_store(site: Path) -> None:
     reports, (name, cluster) = site / "reports", SITES[RELEASE.name]
     found = history(reports, name, cluster, simulated=True)

@@ -30,6 +30,7 @@ def site(tmp_path: Path) -> Path:
     return unpack(RELEASE / "run.tar.xz", tmp_path)
 
 
+@pytest.mark.slow
 def test_a_watched_update_is_verified_judged_and_reported(shell: Shell, site: Path) -> None:
     (run,) = site.glob(f"reports/*/*-{WATCH}")
     assert shell.pveha("verify", run).code == 0
@@ -48,6 +49,7 @@ def test_both_runs_count_for_the_forecast_with_or_without_their_store(site: Path
     assert history(reports, name, cluster, simulated=True) == found
 
 
+@pytest.mark.slow
 def test_an_assessment_keeps_its_keys(shell: Shell, site: Path) -> None:
     done = shell.pveha("assess", "site.yml", "--json")
     assert list(lost(shape(json.loads((site / "assess.json").read_bytes())), shape(json.loads(done.out)))) == []

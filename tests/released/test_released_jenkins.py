@@ -89,6 +89,7 @@ def test_an_aborted_build_heals_the_site(workspace: Shell, number: signal.Signal
     run.communicate()
 
 
+@pytest.mark.slow
 def test_a_site_that_stays_in_use_is_reported(workspace: Shell) -> None:
     """After the last try, the step ends with pveha's exit code."""
     heal = step(workspace, "heal", PATH=with_pveha(workspace, "echo asked; exit 6"), HEAL_TRIES="3", HEAL_PAUSE="0")

@@ -12,6 +12,8 @@ from pytest_pveha.sim.world.ceph import Group
 from pytest_pveha.sim.world.ceph.wires import CLUSTER, PUBLIC
 from tests.sim.ceph_kit import CephSite
 
+pytestmark = pytest.mark.slow
+
 ACTS = st.one_of(
     st.tuples(st.sampled_from(["kill", "stop", "start", "out", "in"]), st.integers(0, 7)),
     st.tuples(st.sampled_from(["off", "on"]), st.integers(1, 4)),
@@ -83,7 +85,6 @@ def state_follows(group: Group) -> None:
         assert all(group.held[osd] == 0 for osd in group.acting)
 
 
-@pytest.mark.slow
 @settings(max_examples=30, deadline=None)
 @given(st.lists(st.tuples(ACTS, st.integers(1, 90)), max_size=14), st.integers(1, 3))
 def test_whatever_is_done_the_sums_are_right_and_it_heals(acts: list[tuple[Any, int]], seed: int) -> None:

@@ -12,6 +12,8 @@ from pytest_pveha.sim.world.network import Chain, Rule, Table
 from tests.proof import quick_first
 from tests.sim.ceph_kit import CephSite
 
+pytestmark = pytest.mark.slow
+
 SEEDS = quick_first(1, range(1, 6))
 STRETCHED: dict[str, Any] = {
     "nodes": 4,

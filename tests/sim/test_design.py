@@ -33,6 +33,7 @@ def test_every_defect_of_design_is_played() -> None:
     assert sorted(name for names in TOGETHER.values() for name in names) == sorted(defects_in(vars(design)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", TOGETHER)
 def test_each_defect_is_found_by_its_check(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     blocks, simulator = SITES[name]

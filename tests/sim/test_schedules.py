@@ -34,6 +34,7 @@ def minutes(schedule: str, api: object = None) -> float:
     return Replication(cast("PveApi", api or PlayedApi(world()))).interval(schedule, lambda: CLOCK.deadline(5)) / 60
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("schedule", "longest"),
     [

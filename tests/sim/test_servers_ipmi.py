@@ -13,6 +13,8 @@ import pytest
 
 from tests.sim.bmc_bench import PASSWORD, USER, Bench, bmc
 
+pytestmark = pytest.mark.slow
+
 needs_ipmitool = pytest.mark.skipif(shutil.which("ipmitool") is None, reason="ipmitool is not installed")
 suites = pytest.mark.parametrize("suite", ["3", "17", ""], ids=["suite-3", "suite-17", "own-choice"])
 
@@ -283,7 +285,6 @@ def pyghmi(bench: Bench, user: str = USER, password: str = PASSWORD) -> object:
     return json.loads(done.stdout)
 
 
-@pytest.mark.slow
 def test_power_by_pyghmi(bench: Bench) -> None:
     """Stock pyghmi logs in with suite 17 and switches the power."""
     assert pyghmi(bench) == ["on", "off", 256]

@@ -8,6 +8,8 @@ from pytest_pveha.sim.world.ceph.health import Health
 from pytest_pveha.sim.world.ceph.wires import CLUSTER
 from tests.sim.ceph_kit import CephSite
 
+pytestmark = pytest.mark.slow
+
 
 def planted(name: str, **changes: object) -> CephSite:
     """A site with that defect."""
@@ -71,7 +73,6 @@ def test_a_rebuild_too_slow() -> None:
     assert took[0] > 20 * took[1]
 
 
-@pytest.mark.slow
 def test_a_survivor_is_nearly_full() -> None:
     """No warning before; without its neighbour it has no room for what it should take."""
     site = planted("survivor-nearly-full")

@@ -83,6 +83,7 @@ def test_wheel_says_what_it_is(wheel: ZipFile) -> None:
     assert "pveha = pytest_pveha.cli:main" in entries
 
 
+@pytest.mark.slow
 def test_wheel_names_the_build_of_its_clone(wheel: ZipFile, tmp_path: Path) -> None:
     """Commit and checksum are the same, until somebody changes an installed file."""
     wheel.extractall(tmp_path)

@@ -106,6 +106,7 @@ def test_four_pages_have_every_list_however_long(lab: Lab) -> None:
     assert " ".join(rest).count("more in acceptance.html") == 7
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("release", "runs"), [("24db915", 1), ("072e436", 3), ("db7284c", 2)])
 def test_released_runs_count(tmp_path: Path, release: str, runs: int) -> None:
     """None of them has all classic tests, or its last run watched an update."""

@@ -18,7 +18,7 @@ KEYS = st.text(st.characters(min_codepoint=33, max_codepoint=126), min_size=1, m
 PLAIN = st.one_of(
     st.booleans(),
     st.integers(-(10**9), 10**9),
-    st.text(st.characters(codec="utf-8", categories=("L", "N", "P", "S", "Zs")), min_size=1, max_size=30),
+    st.text(st.characters(categories=("L", "N", "P", "S", "Zs")), min_size=1, max_size=30),
 )
 VALUES = st.recursive(
     PLAIN, lambda inner: st.one_of(st.lists(inner, max_size=4), st.dictionaries(KEYS, inner, max_size=4)), max_leaves=12

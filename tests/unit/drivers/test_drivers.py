@@ -63,6 +63,7 @@ def test_a_driver_has_its_own_keys(tmp_path: Path) -> None:
     assert "did you mean `slot`? expected one of driver, address, " in refusal(tmp_path, "driver: acme, slott: 3")
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("acme")
 @pytest.mark.parametrize(
     ("keys", "valid"),

@@ -389,7 +389,7 @@ def test_a_file_that_is_no_key_is_refused(tmp_path: Path, key: Path) -> None:
     """A public key, a weak key, a foreign kind of key and plain rubbish are refused before anything is signed."""
     private = serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     weak = rsa.generate_private_key(65537, 1024).private_bytes(serialization.Encoding.PEM, *private)
-    foreign = dsa.generate_private_key(2048).private_bytes(serialization.Encoding.PEM, *private)
+    foreign = dsa.generate_private_key(1024).private_bytes(serialization.Encoding.PEM, *private)
     cut_off = key.read_bytes()[:80], b"ssh-rsa AAAAB3NzaC1yc2E= x", b"ssh-rsa AAAA"
     for raw in (key.with_name("id.pub").read_bytes(), b"rubbish", b"", weak, foreign, *cut_off):
         path = tmp_path / "id"

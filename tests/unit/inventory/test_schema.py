@@ -52,6 +52,7 @@ def models(model: type[BaseModel], path: str = "") -> Iterator[tuple[str, type[B
             yield from models(inner, f"{path}.{name}{suffix}".removeprefix("."))
 
 
+@pytest.mark.slow
 def test_schema_is_a_schema() -> None:
     """It names its dialect and is valid in it."""
     schema = json_schema()
