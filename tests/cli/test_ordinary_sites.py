@@ -27,6 +27,7 @@ SITES = Path(__file__).parent / "sites"
 REAL, COPY = "my-site.yml", "my-site.rehearsal.yml"
 QUICK = ("--pveha-preset", "quick")
 REPLICA, POWER_LOSS = "test_failover_to_a_replica", "test_power_loss_of_one_node"
+REBUILD = "test_lost_osd_is_rebuilt"
 GUESTS = {"vm:101", "vm:102", "vm:103"}
 
 
@@ -44,6 +45,8 @@ class Stated:
     """Verdicts of tests in the preset."""
     whole: tuple[str, ...] = ()
     """Other tests that are accepted in the default selection."""
+    replaced: tuple[str, ...] = ()
+    """Tests of the preset that the default selection leaves out, because one in ``whole`` shows the same."""
 
 
 STATED = {
@@ -51,7 +54,8 @@ STATED = {
         "bmc",
         warns=("shutdown-policy", "ceph-spare-place"),
         quick={POWER_LOSS: "accepted", "test_clean_reboot": "accepted", "test_rebuild_starts": "accepted"},
-        whole=("test_a_peer_cuts_the_power", "test_hang_of_one_node", "test_kernel_crash_of_one_node"),
+        whole=("test_a_peer_cuts_the_power", "test_hang_of_one_node", "test_kernel_crash_of_one_node", REBUILD),
+        replaced=("test_rebuild_starts",),
     ),
     "two-nodes-no-bmc": Stated(
         "isolation",
@@ -108,7 +112,9 @@ def test_the_default_selection(name: str, tmp_path: Path) -> None:
     stated = STATED[name]
     with described(name, tmp_path) as shell:
         verdicts = rehearsed(shell, stated)
-    assert verdicts.items() >= {**stated.quick, **dict.fromkeys(stated.whole, "accepted")}.items()
+    assert stated.quick.keys() - verdicts.keys() == set(stated.replaced)
+    kept = {test: expected for test, expected in stated.quick.items() if test not in stated.replaced}
+    assert verdicts.items() >= {**kept, **dict.fromkeys(stated.whole, "accepted")}.items()
     assert ("test_a_peer_cuts_the_power" in verdicts) is (stated.means == "bmc")
 
 
