@@ -11,6 +11,7 @@ import threading
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
+from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Protocol
@@ -22,6 +23,12 @@ SECOND = 1_000_000_000
 READ = 10.0
 """Seconds that one request or command may take if its caller gives no deadline. Around a membership change the API can
 hang for more than five (measured on a PVE 9.1.9 control plane), which is no outage."""
+
+CONNECTION_IS_LOST: ContextVar[Callable[[], bool]] = ContextVar("connection is lost", default=lambda: False)
+"""Tells whether a new connection of the guarded call will get no reply. Only a simulated site knows that in advance.
+
+The kernel repeats a SYN in real time, so the speed of this computer would decide whether it reaches a node that boots.
+"""
 
 
 @dataclass(frozen=True, slots=True, order=True)

@@ -2,7 +2,7 @@
 
 Exactly one participant runs at a time. The next one is the earliest by time, rank and order of entry; events of the
 world go before all participants. Site time stands while a participant runs or waits for an answer. It passes when the
-server that answers is parked, when all ports that the participant waits for are silent, or after two real minutes
+server that answers is parked, when all ports that the participant waits for are silent, or after ``LOST`` seconds
 without an answer: then the answer is lost or the client hangs. Others run until the answer is due or the participant's
 deadline has passed.
 
@@ -12,6 +12,7 @@ dictionaries, because a run sends hundreds of thousands of them:
     → hello {name, rank, pid}   ← grant {now}           the right to run
     → until {when, ports}       ← grant {now, ports, late}   sleep; and which of these ports are silent then, or late
     → guard {peers, deadline}   (← expired {now})       "I am waiting for an answer from these ports"
+    → connect {}                ← connect {lost}        it is lost if these ports were silent when the guard began
     → unguard {}                ← grant {now}           the answer came, or it was given up
     → silent {ports}            ← silent {ports, late}  which of these would never answer, and which how late (ns)
     → announce {name, rank}     ← ok                    a thread of ours will say hello under that name
@@ -59,7 +60,7 @@ LOST = 30.0
 """Real seconds after which an answer that no server holds back counts as lost; otherwise time would stand for ever."""
 
 RESETS = 0.5
-"""Real seconds in which a client notices that its old connection was reset. A lost SYN is resent only later."""
+"""Real seconds in which a client notices that its old connection was reset."""
 
 _TCP_INFO = 11
 _TCP_ESTABLISHED = 1
@@ -82,6 +83,10 @@ class Participant:
     """Real moment (monotonic ns) from which an answer could arrive."""
     woken: bool = False
     """Whether its peers were silent when this wait began, and answer again."""
+    unheard: bool = False
+    """Whether all its peers were silent when this guard began."""
+    lost: bool = False
+    """Whether it waits for a connection that will never be made."""
     waits_for: str = ""
     asks: tuple[int, ...] = ()
     """Ports whose state it wants to know whenever it wakes."""
@@ -323,6 +328,8 @@ class Scheduler:
 
     def _patience(self, holder: Participant) -> float:
         """Return for how many real seconds a guarded participant may wait while time stands."""
+        if holder.lost:
+            return 0
         return RESETS if holder.woken else self._lost
 
     def _may_give_up(self, holder: Participant) -> bool:
@@ -490,7 +497,14 @@ class Scheduler:
         self._guard(who)
         who.peers = tuple(message["peers"])
         who.deadline = message["deadline"]
-        who.woken = False
+        who.woken = who.lost = False
+        who.unheard = bool(who.peers) and all(self._site.silent(port) for port in who.peers)
+
+    def _on_connect(self, who: Participant, message: dict[str, Any]) -> None:
+        """Decide a connection attempt as of its beginning. On a paced site, the kernel decides it in real time."""
+        del message
+        who.lost = who.unheard and not self._speed
+        who.send(re="connect", lost=who.lost)
 
     def _guard(self, who: Participant) -> None:
         who.state = "guarded"

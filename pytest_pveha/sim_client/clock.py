@@ -18,7 +18,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from pytest_pveha.clock import SECOND, Deadline, Decided, Instant, Task
+from pytest_pveha.clock import CONNECTION_IS_LOST, SECOND, Deadline, Decided, Instant, Task
 from pytest_pveha.errors import Interrupted, SiteBusy, TimedOut, Unreachable
 from pytest_pveha.passes import awaiting_answers, forget
 
@@ -107,11 +107,13 @@ class _Participant:
         alarm.set(self.conn.fileno(), abort)
         failure: Exception | None = None
         fired = False
+        outside = CONNECTION_IS_LOST.set(lambda: self._is_lost(abort, alarm))
         try:
             yield
         except Exception as error:
             failure = error
         finally:
+            CONNECTION_IS_LOST.reset(outside)
             fired = alarm.clear(self.conn.fileno())
             self.send(op="unguard")
             message = self.receive()
@@ -123,6 +125,19 @@ class _Participant:
             if fired or self.now >= deadline:
                 raise TimedOut("no answer within the deadline") from failure
             raise failure
+
+    def _is_lost(self, abort: Callable[[], None], alarm: _Alarm) -> bool:
+        """Ask whether a new connection of the guarded call is lost. The alarm would take the reply for the deadline."""
+        alarm.clear(self.conn.fileno())
+        try:
+            self.send(op="connect")
+            message = self.receive()
+            if message["re"] == "expired":
+                abort()
+                message = self.receive()
+        finally:
+            alarm.set(self.conn.fileno(), abort)
+        return bool(message["lost"])
 
     def close(self) -> None:
         self.conn.close()

@@ -8,12 +8,14 @@ import socket
 import struct
 import threading
 
+from pytest_pveha.clock import CONNECTION_IS_LOST
 from pytest_pveha.wire.name_lookup import ways
 
 BACKSTOP = 3600.0
 """Seconds that a library may wait by itself. It decides no result: the guard's deadline comes long before."""
 
 _LINGER_NONE = struct.pack("ii", 1, 0)
+_TOO_LATE = "the deadline passed before it was connected"
 
 
 class Hold:
@@ -90,6 +92,12 @@ class Address:
         Raises:
             OSError: no address accepts, the host has none, or the call was severed.
         """
+        is_lost = CONNECTION_IS_LOST.get()
+        if is_lost():
+            severed = threading.Event()
+            hold.wake(severed)
+            severed.wait(BACKSTOP)
+            raise ConnectionAbortedError(errno.ECONNABORTED, _TOO_LATE)
         refusal: OSError | None = None
         for family, to in ways(self.host, self.port, patience=BACKSTOP, hold=hold.wake):
             sock = socket.socket(family, socket.SOCK_STREAM)
@@ -100,7 +108,7 @@ class Address:
                 hold.take(sock)
                 sock.connect(to)
                 if hold.severed:  # Linux reports a socket that was shut down early as connected
-                    raise ConnectionAbortedError(errno.ECONNABORTED, "the deadline passed before it was connected")
+                    raise ConnectionAbortedError(errno.ECONNABORTED, _TOO_LATE)
             except OSError as error:
                 refusal = error
                 sock.close()

@@ -68,6 +68,20 @@ def test_the_same_seed_gives_the_same_journal() -> None:
     assert_other(first, first_run(2))
 
 
+@pytest.mark.slow
+def test_nodes_that_boot_together_give_the_same_journal() -> None:
+    """Several threads are trying to connect when the nodes come back."""
+
+    def reset_site() -> Outcome:
+        with whole_run.place() as here:
+            return whole_run.run(here.inventory(), here, "-k", "long_loss_of_quorum")
+
+    first = reset_site()
+    assert first.exit_code == 0, first.output
+    with busy():
+        assert_same(first, reset_site())
+
+
 def assert_other(first: Outcome, other: Outcome) -> None:
     """The seed decides: what is compared is not empty, and not the same whatever happens."""
     assert len(first.journal) > 100

@@ -22,6 +22,7 @@ from pytest_pveha.sim.servers.ports import State, TcpPort
 from pytest_pveha.sim.timeline import Timeline
 from pytest_pveha.sim_client import clock as simclock
 from pytest_pveha.sim_client.clock import SiteClock, stop_site
+from pytest_pveha.wire.tcp import Address, Hold
 
 EPOCH = 1_767_340_800
 
@@ -379,6 +380,31 @@ def test_healing_is_not_interrupted(place: Place) -> None:
     assert clock.now().mono == 10 * SECOND
     with pytest.raises(Interrupted):
         clock.sleep(1)
+    clock.close()
+
+
+@pytest.mark.parametrize("late", [False, True])
+def test_a_connection_to_a_silent_port_is_lost_however_fast_this_computer_is(place: Place, late: bool) -> None:
+    """The port comes back before the deadline. A late thread connects after that. The next attempt gets through."""
+    clock, hold, back = place.clock(), Hold(), threading.Event()
+
+    def connect() -> None:
+        assert not late or back.wait(60)
+        address.connect(hold).close()
+
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        address = Address(*server.getsockname())
+        place.silent.add(address.port)
+        place.timeline.at(2 * SECOND, place.silent.clear, "boot")
+        place.timeline.at(2 * SECOND, back.set, "booted")
+        with pytest.raises(TimedOut), clock.guard(clock.deadline(5), hold.sever, [address.port]):
+            connect()
+        assert clock.now().mono == 5 * SECOND
+
+        hold = Hold()
+        with clock.guard(clock.deadline(5), hold.sever, [address.port]):
+            connect()
+        assert clock.now().mono == 5 * SECOND
     clock.close()
 
 
