@@ -25,9 +25,9 @@ READ = 10.0
 hang for more than five (measured on a PVE 9.1.9 control plane), which is no outage."""
 
 CONNECTION_IS_LOST: ContextVar[Callable[[], bool]] = ContextVar("connection is lost", default=lambda: False)
-"""Tells whether a new connection of the guarded call will get no reply. Only a simulated site knows that in advance.
+"""Tells whether an attempt to connect will get no reply. Only a simulated site knows that in advance.
 
-The kernel repeats a SYN in real time, so the speed of this computer would decide whether it reaches a node that boots.
+The kernel retries in real time. Without this, a slow computer would reach a booting node that a fast one misses.
 """
 
 

@@ -12,9 +12,9 @@ dictionaries, because a run sends hundreds of thousands of them:
     → hello {name, rank, pid}   ← grant {now}           the right to run
     → until {when, ports}       ← grant {now, ports, late}   sleep; and which of these ports are silent then, or late
     → guard {peers, deadline}   (← expired {now})       "I am waiting for an answer from these ports"
-    → connect {}                ← connect {lost}        it is lost if these ports were silent when the guard began
     → unguard {}                ← grant {now}           the answer came, or it was given up
     → silent {ports}            ← silent {ports, late}  which of these would never answer, and which how late (ns)
+    → silent {connects}         ← silent {lost}         whether a new connection of the guarded call is lost
     → announce {name, rank}     ← ok                    a thread of ours will say hello under that name
     → join {name}               ← grant {now}           wait for its leave
     → wake {name}                                       end its sleep now; without a name mine, from a signal handler
@@ -500,11 +500,10 @@ class Scheduler:
         who.woken = who.lost = False
         who.unheard = bool(who.peers) and all(self._site.silent(port) for port in who.peers)
 
-    def _on_connect(self, who: Participant, message: dict[str, Any]) -> None:
-        """Decide a connection attempt as of its beginning. On a paced site, the kernel decides it in real time."""
-        del message
+    def _decide_connection(self, who: Participant) -> None:
+        """Lose the connection if its peer was silent when the call began. On a paced site, the kernel decides."""
         who.lost = who.unheard and not self._speed
-        who.send(re="connect", lost=who.lost)
+        who.send(re="silent", lost=who.lost)
 
     def _guard(self, who: Participant) -> None:
         who.state = "guarded"
@@ -522,7 +521,10 @@ class Scheduler:
         who.send(re="grant", now=self._timeline.now)
 
     def _on_silent(self, who: Participant, message: dict[str, Any]) -> None:
-        who.send(re="silent", **self._mute(message["ports"]))
+        if message.get("connects"):
+            self._decide_connection(who)
+        else:
+            who.send(re="silent", **self._mute(message["ports"]))
 
     def _mute(self, ports: Iterable[int]) -> dict[str, Any]:
         """Return which of these ports would never answer now, and how late the others are (ns)."""

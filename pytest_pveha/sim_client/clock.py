@@ -130,14 +130,15 @@ class _Participant:
         """Ask whether a new connection of the guarded call is lost. The alarm would take the reply for the deadline."""
         alarm.clear(self.conn.fileno())
         try:
-            self.send(op="connect")
+            # An earlier version may have started this site. An unknown message would end it, but a new key doesn't.
+            self.send(op="silent", ports=[], connects=True)
             message = self.receive()
             if message["re"] == "expired":
                 abort()
                 message = self.receive()
         finally:
             alarm.set(self.conn.fileno(), abort)
-        return bool(message["lost"])
+        return bool(message.get("lost"))
 
     def close(self) -> None:
         self.conn.close()
@@ -289,7 +290,7 @@ class SiteClock:
     def spawn(self, name: str, body: Callable[[], None]) -> Task:
         parent = self._me()
         self._spawned += 1
-        # It connects first, because the site would wait for ever for an announced thread that can't.
+        # Connect before announcing the thread. If that failed afterwards, the site would wait for it for ever.
         child = _Participant(self._address, f"{self._main.name}/{name}-{self._spawned}")
         try:
             parent.send(op="announce", name=child.name, rank=SIDE_RANK)
