@@ -85,7 +85,7 @@ class Participant:
     """Whether its peers were silent when this wait began, and answer again."""
     unheard: bool = False
     """Whether all its peers were silent when this guard began."""
-    lost: bool = False
+    connects_in_vain: bool = False
     """Whether it waits for a connection that will never be made."""
     waits_for: str = ""
     asks: tuple[int, ...] = ()
@@ -328,7 +328,7 @@ class Scheduler:
 
     def _patience(self, holder: Participant) -> float:
         """Return for how many real seconds a guarded participant may wait while time stands."""
-        if holder.lost:
+        if holder.connects_in_vain:
             return 0
         return RESETS if holder.woken else self._lost
 
@@ -497,13 +497,13 @@ class Scheduler:
         self._guard(who)
         who.peers = tuple(message["peers"])
         who.deadline = message["deadline"]
-        who.woken = who.lost = False
+        who.woken = who.connects_in_vain = False
         who.unheard = bool(who.peers) and all(self._site.silent(port) for port in who.peers)
 
     def _decide_connection(self, who: Participant) -> None:
         """Lose the connection if its peer was silent when the call began. On a paced site, the kernel decides."""
-        who.lost = who.unheard and not self._speed
-        who.send(re="silent", lost=who.lost)
+        who.connects_in_vain = who.unheard and not self._speed
+        who.send(re="silent", lost=who.connects_in_vain)
 
     def _guard(self, who: Participant) -> None:
         who.state = "guarded"

@@ -30,6 +30,15 @@ SIDE_RANK = 1
 LOST = 60_000
 """Real milliseconds after which a connection that should have been answered at once counts as lost."""
 
+_ENDED = "the simulated site has ended; start the run again"
+
+
+def _no_answer(address: Path, error: OSError) -> Unreachable:
+    return Unreachable(
+        f"the simulated site at {address} does not answer ({error.strerror}); "
+        f"look for the reason in {address.with_name('site.log')}, and run the command again"
+    )
+
 
 class _Participant:
     """One thread's connection to the site, and the time of its last grant."""
@@ -48,7 +57,7 @@ class _Participant:
             self.conn.connect(str(address))
         except OSError as error:
             self.close()
-            raise Unreachable(f"the simulated site at {address} does not answer ({error.strerror})") from error
+            raise _no_answer(address, error) from error
 
     def enter(self, rank: int) -> None:
         """Say hello, and wait for the first turn."""
@@ -63,15 +72,15 @@ class _Participant:
         try:
             self.conn.send(marshal.dumps(message))
         except OSError as error:
-            raise Unreachable("the simulated site has ended; start the run again") from error
+            raise Unreachable(_ENDED) from error
 
     def receive(self) -> dict[str, Any]:
         try:
             raw = self.conn.recv(65536)
         except OSError as error:
-            raise Unreachable("the simulated site has ended; start the run again") from error
+            raise Unreachable(_ENDED) from error
         if not raw:
-            raise Unreachable("the simulated site has ended; start the run again")
+            raise Unreachable(_ENDED)
         message: dict[str, Any] = marshal.loads(raw)
         return message
 
@@ -127,8 +136,8 @@ class _Participant:
             raise failure
 
     def _is_lost(self, abort: Callable[[], None], alarm: _Alarm) -> bool:
-        """Ask whether a new connection of the guarded call is lost. The alarm would take the reply for the deadline."""
-        alarm.clear(self.conn.fileno())
+        """Ask whether a new connection of the guarded call is lost."""
+        alarm.clear(self.conn.fileno())  # otherwise the site's reply would set it off
         try:
             # An earlier version may have started this site. An unknown message would end it, but a new key doesn't.
             self.send(op="silent", ports=[], connects=True)
@@ -379,7 +388,7 @@ def unplug_controller(address: Path, *, after: float = 0.0, lasting: float | Non
     try:
         _tell(address, op="unplug", after=after, **{"for": lasting})
     except OSError as error:
-        raise Unreachable(f"the simulated site at {address} does not answer ({error.strerror})") from error
+        raise _no_answer(address, error) from error
 
 
 def plug_controller(address: Path) -> None:
@@ -391,7 +400,7 @@ def plug_controller(address: Path) -> None:
     try:
         _tell(address, op="plug")
     except OSError as error:
-        raise Unreachable(f"the simulated site at {address} does not answer ({error.strerror})") from error
+        raise _no_answer(address, error) from error
 
 
 def _tell(address: Path, **message: Any) -> None:

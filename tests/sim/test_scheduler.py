@@ -471,7 +471,7 @@ def test_a_killed_run_is_buried_whole(place: Place) -> None:
 
 def test_a_site_that_ended_is_named(tmp_path: Path) -> None:
     """Attaching to a site that is not there says so."""
-    with pytest.raises(Unreachable, match="does not answer"):
+    with pytest.raises(Unreachable, match=r"does not answer .*site\.log, and run the command again"):
         SiteClock(tmp_path / "nothing", EPOCH)
 
 
