@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from pathlib import Path
 from typing import Any
 
 import stretched_site as stretched
+from whole_run import Place
 
 from tests.storage_sites import FAILS_OVER, ISCSI, NFS, REPLICATED, SAN, STORAGES, ZFS
 
@@ -195,3 +198,9 @@ SITES: dict[str, Played] = {
     "two rooms and a node": played(stretched.WITH_A_NODE, stretched.PLAYED_WITH_A_NODE),
     "two rooms with ceph": played(stretched.WITH_CEPH, stretched.PLAYED_WITH_CEPH),
 }
+
+
+def planted_on(site: str, defects: Sequence[str], here: Place) -> Path:
+    """Write the inventory of that site with these defects. It has canaries, because only they show lost writes."""
+    blocks, simulator = SITES[site]
+    return here.inventory(blocks, canaries=True, **{"boot_seconds": 40, **simulator, "defects": list(defects)})

@@ -19,7 +19,7 @@ from pytest_pveha.sim.defects import DEFECTS
 from pytest_pveha.sim.defects.definition import Catch
 from pytest_pveha.terms.verdicts import worst
 from tests.corpus import journals
-from tests.mutants.sites import SITES
+from tests.mutants.sites import SITES, planted_on
 from tests.proof import in_turn
 
 EXIT = {"accepted": 0, "rejected": 1, "invalid": 6, "inconclusive": 6, "not proven": 6, "dirty": 7}
@@ -144,8 +144,7 @@ def test_defects_of_one_site_are_each_named(names: tuple[str, ...]) -> None:
 def play(here: Place, defects: list[str], catches: list[Catch]) -> Outcome:
     """A run of the tests that catch these defects, on the site that brings them out."""
     (site,) = {catch.site for catch in catches}
-    blocks, simulator = SITES[site]
-    inventory = here.inventory(blocks, canaries=True, **{"boot_seconds": 40, **simulator, "defects": defects})
+    inventory = planted_on(site, defects, here)
     first, *more = dict.fromkeys(str(ROOT / catch.test) for catch in catches)
     return whole_run.run(inventory, here, "-m", "destructive or readiness", *more, suites=Path(first))
 

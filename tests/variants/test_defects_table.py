@@ -5,14 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import asdict
 from pathlib import Path
-from typing import Any
 
 import pytest
 import whole_run
 from variants import EVERY, ROOT, play, rows, suite_tests
 
 from pytest_pveha.sim.defects import DEFECTS
-from tests.mutants.sites import SITES
+from tests.mutants.sites import planted_on
 from tests.proof import keep, share
 
 BY_SUITES = {
@@ -25,9 +24,9 @@ HELPLESS = {"osd-flaps": "Ceph OSDs", "guest-migration-fails": "service vm:"}
 """Defects for which a lost node's return is not enough: what stays away, and only people can bring back."""
 
 
-def played_with(name: str) -> tuple[dict[str, Any], dict[str, Any]]:
-    """The blocks, and the keys of the simulator block, with which that defect's own test plays it."""
-    return SITES[DEFECTS[name].catches[0].site]
+def site_of(name: str) -> str:
+    """Return the site on which that defect's own test plays it."""
+    return DEFECTS[name].catches[0].site
 
 
 @pytest.fixture
@@ -55,8 +54,7 @@ def test_a_run_with_the_defect_ends_in_order(name: str, here: whole_run.Place) -
 
     Where that cannot be, the run says so.
     """
-    blocks, simulator = played_with(name)
-    inventory = here.inventory(blocks, **{"boot_seconds": 40, **simulator, "defects": [name]})
+    inventory = planted_on(site_of(name), [name], here)
     outcome, seconds = play(inventory, here, EVERY, "-m", "destructive or readiness")
     found = rows(name, EVERY, outcome, seconds)
     keep("defects", [asdict(row) for row in found], of=len(BY_SUITES))

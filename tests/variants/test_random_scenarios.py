@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 import whole_run
-from test_defects_table import BY_SUITES, HELPLESS, played_with
+from test_defects_table import BY_SUITES, HELPLESS, site_of
 from variants import SUITES, VARIANTS, suite_tests
 from warm_start import run_pytest
 from whole_run import ROOT
@@ -25,6 +25,7 @@ from pytest_pveha.cli import DIRTY
 from pytest_pveha.record.journal import read
 from pytest_pveha.record.open_runs import open_faults
 from tests.crash.test_crash import by_hand, wait_for_supervisor
+from tests.mutants.sites import planted_on
 from tests.proof import keep, share
 
 CRASH = ROOT / "tests" / "crash"
@@ -92,8 +93,8 @@ def here(monkeypatch: pytest.MonkeyPatch) -> Iterator[whole_run.Place]:
 
 def played(one: Scenario, here: whole_run.Place) -> tuple[int, Path, bool, str]:
     """Its exit code, its inventory, whether it was struck, and what it said."""
-    blocks, simulator = played_with(one.defects[0]) if one.defects else ({}, {})
-    inventory = here.inventory(blocks, **{"boot_seconds": 40, **simulator, "defects": list(one.defects)})
+    site = site_of(one.defects[0]) if one.defects else ""
+    inventory = planted_on(site, one.defects, here)
     path, _, name = one.test.partition("::")
     words = whole_run.typed(inventory, here, suites=SUITES / (f"{path}::{name}" if name else path))
     if not name:  # what must catch the defect may be a test that only looks
