@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from pytest_pveha.selection.order import Risk, risk
+from pytest_pveha.selection.order import Risk, StorageLoss, risk, storage_loss
 from pytest_pveha.selection.suite_test import SuiteTest
 from pytest_pveha.terms.finding import CODES, Finding, define
 from pytest_pveha.terms.guest_id import GuestId
@@ -63,10 +63,18 @@ def hazards(test: SuiteTest, earlier: Sequence[Result]) -> list[Finding]:
     found: dict[str, Finding] = {}
     for result in earlier:
         for guest, harm in _against(test, result):
-            lost = "the loss of this guest's node" if guest else str(risk(test))
-            why = UNSAFE_AFTER(guest, test=result.test.id, verdict=result.verdict, risk=lost)
+            why = UNSAFE_AFTER(guest, test=result.test.id, verdict=result.verdict, risk=_in_words(test, guest))
             found.setdefault(guest, replace(why, details=harm.headline))
     return list(found.values())
+
+
+def _in_words(test: SuiteTest, guest: str) -> str:
+    """Return what has become unsafe."""
+    if guest:
+        return "the loss of this guest's node"
+    if storage_loss(test) is not StorageLoss.NOTHING:
+        return "this fault of the storage"
+    return str(risk(test))
 
 
 def _against(test: SuiteTest, result: Result) -> Iterator[tuple[str, Finding]]:
@@ -76,14 +84,29 @@ def _against(test: SuiteTest, result: Result) -> Iterator[tuple[str, Finding]]:
         if finding.verdict == "dirty" and test.declared is not None:
             yield "", finding
         failed = (finding.counts and finding.verdict == "rejected") or finding.code == WRONG_MACHINE
-        if not failed or finding.code in advice or not _relies_on(test, result.test):
+        if not failed or finding.code in advice:
             continue
         endless = finding.fields.get("censored") is True
         if finding.code in HARMLESS and not endless:
             continue
-        guest = str(finding.fields.get("guest") or finding.subject)
-        is_guest = GuestId.of(guest).is_vm or GuestId.of(guest).is_container
-        yield guest if is_guest and finding.code in OF_ONE_GUEST | HARMLESS else "", finding
+        if _takes_more_of_the_storage(test, result.test):
+            yield "", finding
+        elif _relies_on(test, result.test):
+            yield _only_guest(finding), finding
+
+
+def _only_guest(finding: Finding) -> str:
+    """Return the only guest that a failure speaks against; empty if it speaks against the site."""
+    guest = str(finding.fields.get("guest") or finding.subject)
+    is_guest = GuestId.of(guest).is_vm or GuestId.of(guest).is_container
+    return guest if is_guest and finding.code in OF_ONE_GUEST | HARMLESS else ""
+
+
+def _takes_more_of_the_storage(test: SuiteTest, earlier: SuiteTest) -> bool:
+    """Return whether both tests hit the same shared storage, and this one takes more of it away."""
+    if test.params.get("served") != earlier.params.get("served"):
+        return False
+    return StorageLoss.NOTHING < storage_loss(earlier) < storage_loss(test)
 
 
 def _relies_on(test: SuiteTest, earlier: SuiteTest) -> bool:

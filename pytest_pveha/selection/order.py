@@ -4,13 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from enum import IntEnum
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.faults.network import Partition
+from pytest_pveha.faults.storage import StorageCut
+from pytest_pveha.faults.storage_paths import StorageFailover, StoragePathLoss
 from pytest_pveha.history import History, plain
 from pytest_pveha.scenario.destructive_marker import Declared
+from pytest_pveha.scenario.target_needs import disks_of_one_node
 from pytest_pveha.selection.suite_test import SuiteTest
 from pytest_pveha.terms.finding import Finding, define
 
@@ -85,6 +88,42 @@ def risk(test: Breaks) -> Risk:
     return Risk.GUEST if families == {"guest"} else Risk.PART
 
 
+class StorageLoss(IntEnum):
+    """How much of a shared storage a test takes away, from the least to the most.
+
+    A path that doesn't come back must show while other paths still work, and not after all of them were cut.
+    """
+
+    NOTHING = 0
+    ONE_PATH = 1
+    ONE_PORTAL = 2
+    ONE_CONTROLLER = 3
+    ALL_PATHS_OF_ONE_NODE = 4
+    ALL_PATHS = 5
+
+
+def storage_loss(test: SuiteTest) -> StorageLoss:
+    """Return how much of a shared storage the test takes away."""
+    if test.declared is None:
+        return StorageLoss.NOTHING
+    if StorageCut.kind in test.declared.breaks:
+        return StorageLoss.ALL_PATHS_OF_ONE_NODE if disks_of_one_node in test.needs else StorageLoss.ALL_PATHS
+    if StorageFailover.kind in test.declared.breaks:
+        return StorageLoss.ONE_CONTROLLER
+    if StoragePathLoss.kind in test.declared.breaks:
+        return StorageLoss.ONE_PATH if disks_of_one_node in test.needs else StorageLoss.ONE_PORTAL
+    return StorageLoss.NOTHING
+
+
+class _Turn(NamedTuple):
+    """When a test runs. The lowest is first."""
+
+    risk: Risk
+    storage_loss: StorageLoss
+    last_accepted: str
+    place: int
+
+
 def in_order(tests: Iterable[SuiteTest], accepted: Mapping[str, str]) -> list[SuiteTest]:
     """Return the tests in the order in which they run. Those that judge the same event follow each other.
 
@@ -102,11 +141,11 @@ def in_order(tests: Iterable[SuiteTest], accepted: Mapping[str, str]) -> list[Su
         first.setdefault(event, place)
         risks[event] = max(risk(test), risks.get(event, Risk.NOTHING))
 
-    def key(test: SuiteTest) -> tuple[Risk, str, int]:
+    def turn(test: SuiteTest) -> _Turn:
         event = test.event or test.id
-        return risks[event], oldest[event], first[event]
+        return _Turn(risks[event], storage_loss(test), oldest[event], first[event])
 
-    return sorted(given, key=key)
+    return sorted(given, key=turn)
 
 
 def nights(

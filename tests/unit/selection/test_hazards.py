@@ -6,10 +6,11 @@ import pytest
 
 from pytest_pveha.hooks import session  # noqa: F401  (these two define the codes)
 from pytest_pveha.observe import guests  # noqa: F401
+from pytest_pveha.scenario.target_needs import disks
 from pytest_pveha.selection.hazards import HARMLESS, OF_ONE_GUEST, WRONG_MACHINE, Result, hazards
 from pytest_pveha.selection.suite_test import SuiteTest
 from pytest_pveha.terms.finding import CODES, Finding
-from tests.unit.selection.test_order import LADDER, breaking
+from tests.unit.selection.test_order import LADDER, STORAGE_LADDER, breaking, on_storage
 
 RESTORE, KILL, _, REBOOT, NODE, MASTER, *_ = LADDER
 
@@ -63,6 +64,19 @@ def test_a_failed_failover_stops_riskier_faults_and_its_own_repetition() -> None
     crash = breaking("crash", "kernel-crash", victim="other-1")
     later = [KILL, REBOOT, same_event, crash, NODE, MASTER]
     assert [test for test in later if stopped(test, cut, found("not-fenced"))] == [NODE, MASTER]
+
+
+@pytest.mark.parametrize("code", ["failed_requests", "lost_writes"])
+def test_harm_from_a_storage_fault_stops_the_larger_faults_of_that_storage(code: str) -> None:
+    _, portal, *larger = STORAGE_LADDER
+    later = [*STORAGE_LADDER, on_storage("another storage", "storage-cut", disks, "nas"), KILL]
+    assert [test for test in later if stopped(test, portal, found(code, "vm:101")) == [""]] == larger
+
+
+def test_a_slow_path_or_a_failure_elsewhere_stops_no_storage_fault() -> None:
+    path, *_, everything = STORAGE_LADDER
+    assert stopped(everything, path, found("storage_stall", "vault")) == []
+    assert stopped(everything, KILL, found("assertion-failed")) == []
 
 
 def test_no_failover_relies_on_a_restore() -> None:

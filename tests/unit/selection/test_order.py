@@ -12,6 +12,7 @@ from pytest_pveha.judge.coverage import Cell, Proof
 from pytest_pveha.planning.pace import Pace
 from pytest_pveha.planning.preview import seconds_of
 from pytest_pveha.scenario.destructive_marker import Declared
+from pytest_pveha.scenario.target_needs import Need, disks, disks_of_one_node
 from pytest_pveha.selection.covering import repeated, surplus
 from pytest_pveha.selection.order import Risk, in_order, nights, restore_unproven, risk
 from pytest_pveha.selection.suite_test import Pin, SuiteTest
@@ -37,6 +38,25 @@ LADDER = [
     breaking("switch", "switch-loss", site_reset=True),
     breaking("quorum", "partition", site_reset=True),
 ]
+
+
+def on_storage(name: str, fault: str, need: Need, storage: str = "vault") -> SuiteTest:
+    test = breaking(name, fault)
+    test.needs, test.params = (need,), {"served": storage}
+    return test
+
+
+STORAGE_LADDER = [
+    on_storage("path", "storage-path-loss", disks_of_one_node),
+    on_storage("portal", "storage-path-loss", disks),
+    on_storage("controller", "storage-failover", disks),
+    on_storage("one node", "storage-cut", disks_of_one_node),
+    on_storage("all nodes", "storage-cut", disks),
+]
+
+
+def test_a_storage_loses_one_path_before_all_even_if_that_was_proven_last() -> None:
+    assert in_order(STORAGE_LADDER[::-1], {"path": "2026-03-02", "one node": "2026-03-01"}) == STORAGE_LADDER
 
 
 def test_what_takes_the_least_away_comes_first() -> None:
