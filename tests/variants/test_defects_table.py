@@ -50,7 +50,7 @@ def test_every_defect_names_a_suite_that_exists() -> None:
 @pytest.mark.proof
 @pytest.mark.parametrize("name", share(list(BY_SUITES)))
 def test_a_run_with_the_defect_ends_in_order(name: str, here: whole_run.Place) -> None:
-    """Its suite does not accept it, so the run does not; each verdict has its reason, and nothing is left broken.
+    """The run does not accept it, each verdict has its reason, and nothing is left broken.
 
     Where that cannot be, the run says so.
     """
@@ -60,6 +60,9 @@ def test_a_run_with_the_defect_ends_in_order(name: str, here: whole_run.Place) -
     keep("defects", [asdict(row) for row in found], of=len(BY_SUITES))
     assert outcome.exit_code in ((7,) if name in HELPLESS else (1, 6)), outcome.output
     own = {row.verdict for row in found if row.test.startswith(BY_SUITES[name].caught_by)}
-    assert own - {"accepted", "not applicable"}, outcome.output
+    # A defect that strikes only once may have been used up by an earlier test, which must then have named it.
+    catch = BY_SUITES[name].catches[0]
+    named = any(test["verdict"] == catch.verdict and catch.found_in(test) for test in outcome.verdict["tests"])
+    assert named or own - {"accepted", "not applicable"}, outcome.output
     assert all(row.reason for row in found)
     assert bool(here.open_runs()) is (name in HELPLESS)
