@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from pytest_pveha.faults.shutdown import CleanPowerOff, CleanReboot
 from pytest_pveha.selection.order import Risk, StorageLoss, risk, storage_loss
 from pytest_pveha.selection.suite_test import SuiteTest
 from pytest_pveha.terms.finding import CODES, Finding, define
@@ -37,6 +38,8 @@ OF_ONE_GUEST: Final = frozenset({
 
 WRONG_MACHINE: Final = "wrong-machine"
 """It only makes its test invalid, but the next power cut would hit the wrong machine too."""
+
+_SHUTDOWNS: Final = frozenset({CleanReboot.kind, CleanPowerOff.kind})
 
 UNSAFE_AFTER = define(
     "safer-test-failed",
@@ -112,10 +115,13 @@ def _takes_more_of_the_storage(test: SuiteTest, earlier: SuiteTest) -> bool:
 def _relies_on(test: SuiteTest, earlier: SuiteTest) -> bool:
     """Return whether the test loses a node, and either risks more than the earlier one or repeats its fault.
 
-    No failover relies on a check or a restore. Tests that judge the same event break nothing again.
+    A clean shutdown relies only on earlier ones. No failover relies on a check or a restore. Tests that judge the same
+    event break nothing again.
     """
     if test.declared is None or earlier.declared is None or (test.event is not None and test.event == earlier.event):
         return False
+    if _SHUTDOWNS.intersection(test.declared.breaks) and _SHUTDOWNS.intersection(earlier.declared.breaks):
+        return True
     if risk(test) < Risk.NODE or risk(earlier) <= Risk.RESTORE:
         return False
     return risk(test) > risk(earlier) or not set(test.declared.breaks).isdisjoint(earlier.declared.breaks)

@@ -79,6 +79,13 @@ def test_a_slow_path_or_a_failure_elsewhere_stops_no_storage_fault() -> None:
     assert stopped(everything, KILL, found("assertion-failed")) == []
 
 
+def test_after_a_reboot_that_did_harm_no_other_node_is_shut_down() -> None:
+    shutdowns = [breaking("off", "clean-power-off"), breaking("rolling", "maintenance", "clean-reboot")]
+    later = [*shutdowns, breaking("maintenance", "maintenance"), KILL]
+    assert [test for test in later if stopped(test, REBOOT, found("reboot-unfinished"))] == shutdowns
+    assert [test for test in later if stopped(test, REBOOT, found("not_moved", "vm:101"))] == []
+
+
 def test_no_failover_relies_on_a_restore() -> None:
     assert stopped(NODE, RESTORE, found("restore-failed", "vm:101")) == []
 
