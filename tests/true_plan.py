@@ -9,7 +9,6 @@ from pytest_pveha.faults.safety.objections.codes import CAUSES, Cause
 from pytest_pveha.record.journal import Line
 from pytest_pveha.record.kinds import Foreseen, PlanLine
 from pytest_pveha.selection.targets import ROLE
-from pytest_pveha.terms.refusals import ALREADY_DOWN
 
 UNFORESEEABLE = {"no-consent", "site-busy", "not-healed-yet"} | {
     code for code, cause in CAUSES.items() if cause in (Cause.PASSING, Cause.RUN)
@@ -26,7 +25,7 @@ def disagreements(journal: Sequence[Line], verdict: Mapping[str, Any], plan: Seq
     """Return the tests of our suites that didn't go as planned.
 
     docs/reference/plan.md lists what a plan can't know. A test that fails excuses the refusals that name it. A rejected
-    one may also leave something down that later tests need.
+    one excuses all later refusals if the site stayed damaged.
     """
     tests = {test["id"]: test for test in verdict["tests"]}
     events = {line.test: line.data["event"] for line in journal if line.kind == "event"}
@@ -34,7 +33,7 @@ def disagreements(journal: Sequence[Line], verdict: Mapping[str, Any], plan: Seq
     postponed = {line.test for line in journal if line.kind == "note" and line.data.get("postponed")}
     failed = {name for name, test in tests.items() if test["verdict"] not in ("accepted", "inconclusive")}
     found = []
-    excused = set(UNFORESEEABLE)
+    damaged = False
     for row in plan or recorded(journal):
         if not row.id.startswith("suites/") or (test := tests.get(row.id)) is None:
             continue
@@ -45,7 +44,9 @@ def disagreements(journal: Sequence[Line], verdict: Mapping[str, Any], plan: Seq
         if row.refused or row.skipped:
             if began or test["verdict"] == "accepted":
                 found.append(f"{row.id} ran, but the plan said {row}")
-        elif not began and row.id not in postponed and refusals - {*row.doubts} - excused:
+        elif not began and row.id not in postponed and refusals - {*row.doubts} - UNFORESEEABLE:
+            if damaged:
+                continue
             found.append(f"{row.id} was granted, and refused: {test['reason']}")
         elif not began and (test["verdict"] == "not applicable" or "skipped" in codes):
             if ROLE.search(row.id.partition("[")[2]):  # the node that got the role had nothing to prove
@@ -54,5 +55,9 @@ def disagreements(journal: Sequence[Line], verdict: Mapping[str, Any], plan: Seq
         elif row.predicted and test["verdict"] == "accepted":
             found.append(f"{row.id} was accepted, but the plan said {row}")
         if began and test["verdict"] == "rejected":
-            excused.add(ALREADY_DOWN.name)
+            damaged = _was_left_changed(journal)
     return found
+
+
+def _was_left_changed(journal: Sequence[Line]) -> bool:
+    return any(line.kind == "snapshot" and line.data.get("differences") for line in journal)

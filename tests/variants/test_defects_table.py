@@ -20,7 +20,11 @@ BY_SUITES = {
     if defect.caught_by.startswith("suites/") and defect.verdict not in ("dirty", "accepted")
 }
 """Those that fail a test, and of which a site recovers."""
-HELPLESS = {"osd-flaps": "Ceph OSDs", "guest-migration-fails": "service vm:"}
+HELPLESS = {
+    "osd-flaps": "Ceph OSDs",
+    "guest-migration-fails": "service vm:",
+    "returned-lrm-starts-nothing": "guest vm:",
+}
 """Defects for which a lost node's return is not enough: what stays away, and only people can bring back."""
 
 

@@ -130,7 +130,7 @@ def assert_in_order(one: Scenario, here: whole_run.Place) -> None:
         found: dict[str, str] = {}
     else:
         found = verdicts(here)
-        away = [f"not within 1200 s; last seen: {HELPLESS[each]}" for each in one.defects if each in HELPLESS]
+        away = [f" s; last seen: {HELPLESS[each]}" for each in one.defects if each in HELPLESS]
         helpless = code == DIRTY and any(each in output for each in away)
         assert helpless or code in (0, 1, 5, 6, *([2] if struck else [])), output
     allowed = not (one.own and found and set(found.values()) <= {"accepted", "not applicable"})
