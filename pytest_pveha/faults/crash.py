@@ -390,10 +390,11 @@ def reset_given_up(observer: Observer, name: str, tag: str) -> None:
     """Reset a node that watchdog-mux gave up if its watchdog didn't, although it had time to."""
     if not given_up(observer, name):
         return
+    now = observer.site.clock.now()
+    observer.note(f"given_up/{name}", tag, now, now, "us")  # with the tag, the watchdog gets its time in each fault
     since = observer.began(f"given_up/{name}")
-    if since is None:
-        mark(observer, f"given_up/{name}")
-    elif observer.site.clock.now().mono >= since + GIVES_UP * SECOND:
+    if since is not None and now.mono >= since + GIVES_UP * SECOND:
+        observer.note(f"watchdog_failed/{name}", tag, now, now, "us")
         reset_node(observer, name, tag, f"{name} still ran without {MUX}")
 
 

@@ -160,7 +160,7 @@ class Partition(Fault):
         observer.site.cluster.shun(self.tag, frozenset())
         with observer.waiting():  # for nodes that have reset themselves, and answer only after their boot
             remove_rules(observer, self.tag, self._lasting, self._may_reset)
-            for name in self._may_reset:
+            for name in self._may_lose_quorum:
                 reset_given_up(observer, name, self.tag)
 
     def healed(self, observer: Observer) -> Answer:
@@ -168,9 +168,9 @@ class Partition(Fault):
         answer = none_left(observer, self.tag, self._lasting, self._may_reset)
         if answer.verdict != "yes":
             return answer
-        if left := [name for name in self._may_reset if given_up(observer, name)]:
+        if left := [name for name in self._may_lose_quorum if given_up(observer, name)]:
             return no(f"{', '.join(left)} goes on, given up by its watchdog-mux: it must be reset")
-        late = [name for name in self._may_reset if not on_guard(observer, name)]
+        late = [name for name in self._may_lose_quorum if not on_guard(observer, name)]
         return no(f"{', '.join(late)} was reset, and its LRM does not guard its guests again") if late else answer
 
     @property
@@ -181,6 +181,11 @@ class Partition(Fault):
     @property
     def _may_reset(self) -> tuple[str, ...]:
         return (*self.rest, *self.cut_off) if self.halves or self.site or self.pair else self.cut_off
+
+    @property
+    def _may_lose_quorum(self) -> list[str]:
+        """In a long cut between two nodes, that includes the nodes without rules."""
+        return sorted(self.reach.nodes)
 
 
 @verb

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.faults.shutdown import CleanPowerOff, CleanReboot
 from pytest_pveha.selection.order import Risk, StorageLoss, risk, storage_loss
 from pytest_pveha.selection.suite_test import SuiteTest
@@ -35,6 +36,13 @@ OF_ONE_GUEST: Final = frozenset({
     "lost_writes", "forgotten_writes", "older_than_told", "guest-has-other-name", "guest-has-other-certificate",
 })  # fmt: skip
 """Failures which show that one guest doesn't survive a restart, and say nothing against the cluster."""
+
+NO_SELF_FENCING: Final = frozenset({
+    "node-stays-up", "node-not-reset", "minority-not-reset", "loser-not-reset", "isolated-node-not-reset",
+    "half_alive", "overlaps", "double_runs", "runs_on_two_nodes", "guest-runs-twice", "guest-wrote-twice",
+    "failed_watchdogs",
+})  # fmt: skip
+"""Failures which show that a node may go on while HA starts its guests elsewhere."""
 
 WRONG_MACHINE: Final = "wrong-machine"
 """It only makes its test invalid, but the next power cut would hit the wrong machine too."""
@@ -87,15 +95,25 @@ def _against(test: SuiteTest, result: Result) -> Iterator[tuple[str, Finding]]:
         if finding.verdict == "dirty" and test.declared is not None:
             yield "", finding
         failed = (finding.counts and finding.verdict == "rejected") or finding.code == WRONG_MACHINE
-        if not failed or finding.code in advice:
+        if not failed or finding.code in advice or _judge_one_event(test, result.test):
             continue
         endless = finding.fields.get("censored") is True
         if finding.code in HARMLESS and not endless:
             continue
-        if _takes_more_of_the_storage(test, result.test):
+        may_run_twice = finding.code in NO_SELF_FENCING and _relies_on_the_watchdog(test)
+        if may_run_twice or _takes_more_of_the_storage(test, result.test):
             yield "", finding
         elif _relies_on(test, result.test):
             yield _only_guest(finding), finding
+
+
+def _judge_one_event(test: SuiteTest, earlier: SuiteTest) -> bool:
+    """Return whether both tests judge the same event, so that the later one breaks nothing again."""
+    return test.event is not None and test.event == earlier.event
+
+
+def _relies_on_the_watchdog(test: SuiteTest) -> bool:
+    return test.declared is not None and any(by_kind()[kind].may_reset for kind in test.declared.breaks)
 
 
 def _only_guest(finding: Finding) -> str:
@@ -115,10 +133,9 @@ def _takes_more_of_the_storage(test: SuiteTest, earlier: SuiteTest) -> bool:
 def _relies_on(test: SuiteTest, earlier: SuiteTest) -> bool:
     """Return whether the test loses a node, and either risks more than the earlier one or repeats its fault.
 
-    A clean shutdown relies only on earlier ones. No failover relies on a check or a restore. Tests that judge the same
-    event break nothing again.
+    A clean shutdown relies only on earlier ones. No failover relies on a check or a restore.
     """
-    if test.declared is None or earlier.declared is None or (test.event is not None and test.event == earlier.event):
+    if test.declared is None or earlier.declared is None:
         return False
     if _SHUTDOWNS.intersection(test.declared.breaks) and _SHUTDOWNS.intersection(earlier.declared.breaks):
         return True

@@ -8,6 +8,7 @@ from typing import NamedTuple, Protocol
 
 from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.faults.catalogue import by_kind
+from pytest_pveha.faults.crash import MUX, DaemonKilled
 from pytest_pveha.faults.network import Partition
 from pytest_pveha.faults.storage import StorageCut
 from pytest_pveha.faults.storage_paths import StorageFailover, StoragePathLoss
@@ -115,11 +116,17 @@ def storage_loss(test: SuiteTest) -> StorageLoss:
     return StorageLoss.NOTHING
 
 
+def _tries_the_watchdog(test: SuiteTest) -> bool:
+    """Return whether the test kills watchdog-mux. If no reset follows, its guests stay and none runs twice."""
+    return test.declared is not None and DaemonKilled.kind in test.declared.breaks and test.params.get("daemon") == MUX
+
+
 class _Turn(NamedTuple):
     """When a test runs. The lowest is first."""
 
     risk: Risk
     storage_loss: StorageLoss
+    follows_the_watchdog_test: bool
     last_accepted: str
     place: int
 
@@ -143,7 +150,13 @@ def in_order(tests: Iterable[SuiteTest], accepted: Mapping[str, str]) -> list[Su
 
     def turn(test: SuiteTest) -> _Turn:
         event = test.event or test.id
-        return _Turn(risks[event], storage_loss(test), oldest[event], first[event])
+        return _Turn(
+            risk=risks[event],
+            storage_loss=storage_loss(test),
+            follows_the_watchdog_test=not _tries_the_watchdog(test),
+            last_accepted=oldest[event],
+            place=first[event],
+        )
 
     return sorted(given, key=turn)
 

@@ -31,6 +31,13 @@ if TYPE_CHECKING:
             site="quorum device",
             long=True,
         ),
+        Catch(
+            "suites/quorum/test_pair_cut.py::test_long_cut_between_two_nodes",
+            "rejected",
+            finds="failed_watchdogs",
+            naming=("pve1", "pve2", "pve3"),
+            long=True,
+        ),
     ],
 )
 def watchdog_never_bites(site: Site) -> None:

@@ -17,6 +17,7 @@ from pytest_pveha.errors import PreflightRefused, ProtocolError, RuledOut, Unrea
 from pytest_pveha.faults import resets as crash_resets
 from pytest_pveha.faults.crash import DaemonKilled, DaemonsFrozen, KernelCrash
 from pytest_pveha.faults.fault import Fault
+from pytest_pveha.faults.network import Partition
 from pytest_pveha.handles.cluster import Lrm, Manager, Membership
 from pytest_pveha.handles.node import BmcIdentity, Node, uptime_of
 from pytest_pveha.observe.boots import SLOWEST, BootTime
@@ -140,7 +141,7 @@ def observer(site: Field) -> Observer:
         clock=state(site.clock, connected=site.connected),
         nodes=[one.node() for one in (site.victim, *site.others)],
         guests=(),
-        cluster=methods(site, "manager", "membership", "proxmox", "shunned"),
+        cluster={**methods(site, "manager", "membership", "proxmox", "shunned"), "shun": lambda: None},
     )
 
 
@@ -402,6 +403,34 @@ def test_a_node_that_its_multiplexer_gave_up_is_reset() -> None:
     assert "does not guard its guests again" in FROZEN.healed(seen).saw  # HA has its old word only
     site.stamp = site.clock.now().utc // SECOND + 1
     assert FROZEN.healed(seen).verdict == "yes"
+
+
+def test_a_watchdog_gets_its_time_in_each_fault_of_a_run() -> None:
+    site = Field()
+    site.victim.active_units = frozenset({"pve-ha-lrm"})
+    seen = observer(site)
+    FROZEN.heal(seen)
+    site.clock.sleep(900)
+    replace(FROZEN, tag="pveha-0a1b2c3d-crash-2").heal(seen)
+    assert (site.victim.bmc.told, seen.last("watchdog_failed/n1")) == ([], None)
+
+
+def test_after_a_long_cut_of_two_others_a_node_whose_watchdog_failed_is_reset(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Such a cut can take the quorum from all nodes. The judge learns of the reset."""
+    monkeypatch.setattr("pytest_pveha.faults.network.remove_rules", lambda *_: None)
+    reset = []
+    monkeypatch.setattr("pytest_pveha.faults.crash.reset_node", lambda observer, name, *_: reset.append(name))
+    site = Field()
+    site.others = [Victim(site, "n2"), Victim(site, "n3")]
+    site.victim.active_units = frozenset({"pve-ha-lrm"})
+    cut = Partition(FROZEN.tag, ("n2",), ("n3",), (("n1", ()), ("n2", ()), ("n3", ())), pair=True)
+    seen = observer(site)
+    cut.heal(seen)
+    assert seen.last("watchdog_failed/n1") is None  # its watchdog may still do it
+    site.clock.sleep(20)
+    cut.heal(seen)
+    assert reset == ["n1"]
+    assert seen.last("watchdog_failed/n1") is not None
 
 
 @pytest.mark.parametrize("change", [{"clients": False}, {"active_units": frozenset({"watchdog-mux"})}])

@@ -63,7 +63,7 @@ def test_a_rule_does_not_judge_runs_from_before_it(monkeypatch: pytest.MonkeyPat
         assert ("relapses" in measures, "late_returns" in measures) == (version > SINCE, True)
 
 
-WITHOUT_SUBJECT = {"forgotten_writes", "late_services", "reboots_from_inside"}
+WITHOUT_SUBJECT = {"failed_watchdogs", "forgotten_writes", "late_services", "reboots_from_inside"}
 """The builder's run has no canary and no service, and no guest reboots in it."""
 
 
@@ -73,6 +73,12 @@ def test_a_good_run_meets_every_rule() -> None:
     assert test["verdict"] == "accepted", test["reason"]
     verdicts = {claim["measure"]: claim["verdict"] for claim in test["claims"] if claim["measure"] in RULES}
     assert verdicts == dict.fromkeys(RULES.keys() - WITHOUT_SUBJECT, "accepted")
+
+
+def test_a_node_that_healing_reset_in_place_of_its_watchdog_fails_the_test() -> None:
+    run = [run_open(rules=7), *accepted_run()[1:]]
+    test = judged([*run[:-3], seen("watchdog_failed/pve2", None, "tag", 400, 400), *run[-3:]])
+    assert (test["verdict"], subjects(test, "failed_watchdogs")) == ("rejected", ["pve2"])
 
 
 def test_older_journals_are_judged_as_before() -> None:
@@ -127,7 +133,7 @@ def test_no_rule_accepts_a_journal_that_does_not_describe_the_site() -> None:
     claims = judged(without(accepted_run(), "scene"))["claims"]
     verdicts = {claim["measure"]: claim["verdict"] for claim in claims if claim["measure"] in RULES}
     assert verdicts == {
-        **dict.fromkeys(RULES.keys() - {"late_services", "reboots_from_inside"}, "inconclusive"),
+        **dict.fromkeys(RULES.keys() - {"failed_watchdogs", "late_services", "reboots_from_inside"}, "inconclusive"),
         "harm_found_by_audits": "accepted",
     }
 

@@ -7,7 +7,7 @@ import pytest
 from pytest_pveha.hooks import session  # noqa: F401  (these two define the codes)
 from pytest_pveha.observe import guests  # noqa: F401
 from pytest_pveha.scenario.target_needs import disks
-from pytest_pveha.selection.hazards import HARMLESS, OF_ONE_GUEST, WRONG_MACHINE, Result, hazards
+from pytest_pveha.selection.hazards import HARMLESS, NO_SELF_FENCING, OF_ONE_GUEST, WRONG_MACHINE, Result, hazards
 from pytest_pveha.selection.suite_test import SuiteTest
 from pytest_pveha.terms.finding import CODES, Finding
 from tests.unit.selection.test_order import LADDER, STORAGE_LADDER, breaking, on_storage
@@ -25,7 +25,7 @@ def stopped(later: SuiteTest, earlier: SuiteTest, *findings: Finding) -> list[st
 
 
 def test_every_listed_code_exists() -> None:
-    assert {*HARMLESS, *OF_ONE_GUEST, WRONG_MACHINE} <= {code.name for code in CODES}
+    assert {*HARMLESS, *NO_SELF_FENCING, *OF_ONE_GUEST, WRONG_MACHINE} <= {code.name for code in CODES}
 
 
 @pytest.mark.parametrize("code", ["effect-not-seen", "fault-without-effect", "undone-early", "refused", "skipped"])
@@ -84,6 +84,13 @@ def test_after_a_reboot_that_did_harm_no_other_node_is_shut_down() -> None:
     later = [*shutdowns, breaking("maintenance", "maintenance"), KILL]
     assert [test for test in later if stopped(test, REBOOT, found("reboot-unfinished"))] == shutdowns
     assert [test for test in later if stopped(test, REBOOT, found("not_moved", "vm:101"))] == []
+
+
+@pytest.mark.parametrize("code", ["node-stays-up", "guest-wrote-twice"])
+def test_a_failed_watchdog_stops_every_fault_that_relies_on_it_but_no_power_cut(code: str) -> None:
+    watchdog = breaking("watchdog", "daemon-killed", victim="other-1")
+    unsafe = [breaking(fault, fault, victim="other-1") for fault in ("daemons-frozen", "partition", "isolation")]
+    assert [test for test in (*unsafe, NODE, REBOOT) if stopped(test, watchdog, found(code, "pve2"))] == unsafe
 
 
 def test_no_failover_relies_on_a_restore() -> None:

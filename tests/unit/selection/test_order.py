@@ -71,6 +71,14 @@ def test_a_short_cut_of_the_whole_cluster_follows_the_loss_of_nodes() -> None:
     assert risk(breaking("one", "partition", victim="other-1")) is Risk.NODE
 
 
+def test_the_watchdog_is_tried_before_a_node_hangs_or_is_cut_off() -> None:
+    hang, cut, watchdog = (
+        breaking(fault, fault, victim="other-1") for fault in ("daemons-frozen", "partition", "daemon-killed")
+    )
+    watchdog.params = {**watchdog.params, "daemon": "watchdog-mux"}
+    assert in_order([hang, cut, watchdog], {watchdog.id: "2026-03-02"}) == [watchdog, hang, cut]
+
+
 def test_among_equals_the_oldest_proof_comes_first() -> None:
     """What was never proven comes before all; the tests of one event stay together."""
     tests = [
