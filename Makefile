@@ -31,7 +31,7 @@ help:
 	@echo "make demo-night  all suites on a larger site (a few minutes)"
 	@echo "make test      lint, types, and the quick tests (TESTERS=$(TESTERS) at the same time)"
 	@echo "make test-all  both demos, all tests and the proof: before a release, as root (hours)"
-	@echo "make test-slow  whole runs and plans on simulated sites (twenty minutes); SHARE=K/N runs one of N parts"
+	@echo "make test-slow  whole runs and plans on simulated sites (half an hour); SHARE=K/N runs one of N parts"
 	@echo "make test-corpus  judge all stored journals again, after a change of the judge (a minute)"
 	@echo "make test-reference  the simulator against Proxmox's REST schema in REFERENCE=DIR; see CONTRIBUTING.md"
 	@echo "make test-daemons  the tests against real daemons, as root (LABS=$(LABS) laboratories side by side; about ten minutes);"

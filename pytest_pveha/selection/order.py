@@ -1,4 +1,4 @@
-"""Order a run's tests by risk, and among equal risks by the age of their last proof."""
+"""Order a run's tests so that small faults come before large ones; see docs/reference/plan.md."""
 
 from __future__ import annotations
 
