@@ -42,7 +42,7 @@ NO_SELF_FENCING: Final = frozenset({
     "half_alive", "overlaps", "double_runs", "runs_on_two_nodes", "guest-runs-twice", "guest-wrote-twice",
     "failed_watchdogs",
 })  # fmt: skip
-"""Failures which show that a node may go on while HA starts its guests elsewhere."""
+"""After these failures, a node might keep running while HA starts its guests elsewhere."""
 
 WRONG_MACHINE: Final = "wrong-machine"
 """It only makes its test invalid, but the next power cut would hit the wrong machine too."""

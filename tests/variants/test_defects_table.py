@@ -54,7 +54,7 @@ def test_every_defect_names_a_suite_that_exists() -> None:
 @pytest.mark.proof
 @pytest.mark.parametrize("name", share(list(BY_SUITES)))
 def test_a_run_with_the_defect_ends_in_order(name: str, here: whole_run.Place) -> None:
-    """The run does not accept it, each verdict has its reason, and nothing is left broken.
+    """A site with this defect isn't accepted. The run explains each verdict, and leaves nothing broken.
 
     Where that cannot be, the run says so.
     """
