@@ -137,7 +137,8 @@ class GuestActs:
 
     def _agent(self, guest: Guest, process: GuestProcess) -> None:
         process.agent_up = self._world.points.ask("agent_answers", guest.spec.agent, guest, process)
-        self._world.witness.look_at(guest)
+        if guest.processes:  # a new guest may have the number of one that was destroyed meanwhile
+            self._world.witness.look_at(guest)
 
     def answer(self, guest: Guest, process: GuestProcess) -> None:
         """Let the guest's application answer from now on."""
