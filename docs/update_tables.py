@@ -25,8 +25,8 @@ REFERENCE = Path(__file__).parent / "reference"
 CATALOGUE = REFERENCE / "catalogue.md"
 PAGES = (REFERENCE / "inventory.md", REFERENCE / "simulator.md")
 ROW = re.compile(r"^\| `([\w.]+)` \| (.*?) \| (.*?) ?\| (.*?) ?\|$")
-REPEATED = ("switches.operator", "storages.failover.operator", "services.probes")
-"""They have the keys of a node's operator, and of a guest's probes."""
+REPEATED = ("switches.operator", "storages.failover.operator", "services.probes", "simulator.first_site")
+"""They have the keys of a node's operator, of a guest's probes, and of a simulated guest."""
 
 
 def fields(model: type[BaseModel], path: str = "") -> Iterator[tuple[str, FieldInfo]]:

@@ -7,6 +7,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from pytest_pveha.acceptance import standby
 from pytest_pveha.acceptance.attestation import attestation, last_day
 from pytest_pveha.acceptance.needed_guests import guests
 from pytest_pveha.acceptance.needed_nodes import nodes
@@ -29,6 +30,8 @@ from pytest_pveha.terms.completeness import EXCEPTED, GUEST, UNPROVABLE, Complet
 
 def needs_of(site: Situation) -> list[Need]:
     """Return all that a complete acceptance of the site needs, each with its state."""
+    if site.inventory.model.standby is not None:
+        return [*standby.guests(site), *other_tests(site)]
     by_node = {need.requirement.id: need for need in nodes(site)}
     more_nodes = any(need.way is not None for need in by_node.values())
     needs = [*classic_tests(site, more_nodes=more_nodes), *by_node.values(), *guests(site, by_node), *other_tests(site)]
@@ -56,10 +59,11 @@ def completeness(site: Situation, commands: Commands, accepted: Collection[str] 
     chosen = [by_name(name, [need.requirement for need in needs]) for name in accepted]
     needs = [_excepted(need) if need.requirement in chosen else need for need in needs]
     until = last_day(site, needs)
+    attest = attestation if site.inventory.model.standby is None else standby.attestation
     return Completeness(
         tuple(need.requirement for need in needs),
         tuple(steps(site, needs, commands)),
-        attestation(site, needs, until),
+        attest(site, needs, until),
         until.isoformat() if until else None,
     )
 

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
+from pytest_pveha.acceptance import standby
 from pytest_pveha.acceptance.come_back import rows as answers
 from pytest_pveha.acceptance.page_one import limit, page_one, word
 from pytest_pveha.acceptance.results import function, same_id
@@ -179,6 +180,7 @@ def _rest(record: Row, grouped: bool) -> Iterator[Table]:
     yield Table("The six classic tests", columns, [_classic(row) for row in record["classic"]], True)
     guests = come_back.words_of(Completeness.from_json(record["completeness"]).requirements)
     yield Table(QUESTION, come_back.COLUMNS, answers(record.get("come_back"), guests), True)
+    yield Table(standby.TITLE, standby.COLUMNS, list(standby.rows(record)))
     passed = [row for row in record["results"] if row["verdict"] == "accepted"]
     for title, kind in (("Tests", "Test"), ("Steps around the tests", "Step")):
         rows = [row for row in passed if is_test(row["id"]) == (kind == "Test")]

@@ -121,6 +121,8 @@ def repetition(site: Situation, result: Result) -> Way:
     had_no_gate = mapping(result.run.verdict.get("gate")).get("verdict") == "not applicable"
     if had_no_gate or words.is_readiness_check(result.id):
         return READINESS
+    if site.inventory.model.standby is not None:  # the preset has all its drills
+        return QUICK
     hit = sorted(result.targets & nodes)
     node = hit[0] if len(hit) == 1 and role in ("other-1", *hit) else ""
     harder = ""

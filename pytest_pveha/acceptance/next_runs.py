@@ -128,6 +128,8 @@ def _run(site: Situation, way: Way, requirements: Sequence[Requirement], times: 
         text = f"Correct what made the test of {_names(requirements[:1])} fail. Then run this {how_often}"
     else:
         text = f"Run this {how_often} to prove {_covered(requirements)}"
+    if (standby := site.inventory.model.standby) is not None:
+        return _Run(text, options, purposes.QUICK, list(standby.guests), ["restore"], way)
     if not never_crashes(way.production or site.inventory.model.production):
         text += ". It crashes the production guests of the tested node"
     nodes = [way.node] if way.node else [one.id for one in requirements if one.kind == NODE]

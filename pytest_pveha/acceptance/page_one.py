@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from pytest_pveha.acceptance import standby
 from pytest_pveha.acceptance.results import FAILED
 from pytest_pveha.report import come_back, results, scope, summary, words
 from pytest_pveha.report.causes import Cause, Names, causes
@@ -26,7 +27,7 @@ def page_one(record: Row) -> summary.Summary:
     tests += [results.OPEN for test in record["unfinished_tests"] if is_test(test)]
     needed = [row for row in rows if row["verdict"] != "not applicable"]
     return summary.Summary(
-        subject=f"Acceptance of high availability: {record['site']}",
+        subject=f"Acceptance of {'a standby' if 'standby' in record else 'high availability'}: {record['site']}",
         simulated=record["simulated"],
         verdict=_verdict(record),
         sentence=_sentence(record, progress, found),
@@ -71,6 +72,8 @@ def _verdict(record: Row) -> str:
 
 
 def _sentence(record: Row, progress: Completeness, found: Sequence[Cause]) -> str:
+    if "standby" in record and not found:
+        return words.joined(standby.headline(record, progress), _how_complete(progress))
     if words.word(record["verdict"]) == "accepted":
         nodes = [one.name for one in progress.of(NODE) if one.state == PROVEN]
         passed = summary.classics_passed(record["classic"], nodes, test_guests=record["test_guests"])
@@ -99,6 +102,8 @@ def _how_complete(progress: Completeness) -> str:
 def _notes(record: Row, progress: Completeness, names: Names) -> Iterator[str]:
     """Yield what a signer must know. The tables behind page one have each item."""
     yield from record["unchecked"]
+    if "standby" in record:
+        yield record["standby"]["unproven"]
     unprovable: dict[str, list[str]] = {}
     for one in (one for one in progress.requirements if one.state in (UNPROVABLE, EXCEPTED)):
         unprovable.setdefault(one.why, []).append(one.name)

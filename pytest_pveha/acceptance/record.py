@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from pytest_pveha import __version__
+from pytest_pveha.acceptance import standby
 from pytest_pveha.acceptance.completeness import completeness
 from pytest_pveha.acceptance.concessions import lowered, relaxed
 from pytest_pveha.acceptance.incidents import read_incidents
@@ -80,7 +81,7 @@ def combine(
         "nodes": sorted(staleness.nodes),
         "unseen_nodes": sorted(staleness.nodes.difference(*(run.nodes for run in runs))),
         "tested_nodes": _tested_nodes(staleness),
-        "guests": {guest.id: guest.name for guest in model.guests if guest.name},
+        "guests": model.names,
         "software": staleness.software,
         "software_read": (now if present.software else runs[-1].began).isoformat(),
         "unchecked": list(present.unchecked),
@@ -94,7 +95,8 @@ def combine(
         "verdict": _verdict(situation, finish),
         "completeness": finish.to_json(),
         "test_guests": any(result.on_test_guests for result in fresh),
-        "classic": [_classic(result) for result in situation.classics],
+        "classic": [] if model.standby else [_classic(result) for result in situation.classics],
+        **({"standby": standby.as_json(situation)} if model.standby else {}),
         "come_back": situation.answers,
         "results": [_row(one) | {"stale": stale.get(one, ""), "remark": why} for one, why in tests.counted.items()],
         "earlier_rejections": [_row(result) | {"since": why} for result, why in tests.earlier.items()],
@@ -158,7 +160,8 @@ def _verdict(site: Situation, finish: Completeness) -> str:
     fresh, simulated = site.fresh, site.inventory.simulated
     partial = bool(site.stale or site.tests.never.keys() - optional)
     classics = {one.verdict for one in site.classics} - {*verdicts.UNCOUNTED}
-    worst = verdicts.worst([*(one.verdict for one in fresh), "accepted" if classics == {"accepted"} else "not proven"])
+    is_shown = classics == {"accepted"} if site.inventory.model.standby is None else not finish.open
+    worst = verdicts.worst([*(one.verdict for one in fresh), "accepted" if is_shown else "not proven"])
     if worst == "not proven" and finish.is_complete:
         worst, partial = "accepted", True
     covering = not partial and any(one.run.verdict.get("scope") == "covering" for one in fresh if one.targets)

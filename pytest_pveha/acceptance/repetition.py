@@ -9,6 +9,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from pytest_pveha.acceptance import standby
 from pytest_pveha.acceptance.completeness import needs_of
 from pytest_pveha.acceptance.needed_guests import restore_test
 from pytest_pveha.acceptance.needs import QUICK, Need, obstacle
@@ -241,6 +242,8 @@ class _Job:
     def guests(self) -> Iterator[_Reason]:
         for need in self.needs:
             guest, way = need.requirement, need.way
+            if guest.kind == GUEST and need.since and self._is_old(need.since) and self._would_take_over(guest.id):
+                yield _Reason("The last drill of a tier expires soon.")
             if guest.kind != GUEST or guest.state != MISSING or way is None:
                 continue
             text = f"{guest.name} is not proven to come back yet."
@@ -253,8 +256,15 @@ class _Job:
                 elif test in self.selected:
                     text = f"The last {TRIES} restores of {guest.name} didn't time its boot."
                     yield _Reason(text, is_given_up=True, restore=test)
-            elif self._would_answer(guest.id, way.node):
+            elif self._would_answer(guest.id, way.node) or self._would_take_over(guest.id):
                 yield _Reason(text)
+
+    def _would_take_over(self, sid: str) -> bool:
+        """Return whether this run has the drill of that guest of a standby, and hasn't been tried in vain."""
+        if (block := self.site.inventory.model.standby) is None:
+            return False
+        test = standby.drill(block.guests[sid].tier)
+        return test in self.selected and sum(test in map(same_id, run.selected) for run in self._tries) < TRIES
 
     def _would_answer(self, sid: str, node: str) -> bool:
         """Return whether this run takes that node down, or any without one, and no run like it has seen the guest."""

@@ -120,6 +120,9 @@ def standing(runs: Sequence[Source], inventory: InventoryFile, today: date) -> S
     promised = {guest.id for guest in inventory.model.ha_guests}
     present = {*inventory.model.nodes, *(guest.id for guest in inventory.model.guests)}
     gone = {name for run in runs for name in (*run.nodes, *run.production)} - present
+    if (standby := inventory.model.standby) is not None:  # the role of its tests is a tier
+        gone |= {role(name) for name in {*results, *absent} if "/test_standby" in name or "::test_standby" in name}
+        gone -= {*standby.tiers}
     waivers = [waiver for waiver in inventory.model.waivers if today <= waiver.expires]
     found = Standing(selected={same_id(test["id"]) for run in runs for test in dicts(run.verdict.get("tests"))})
     for name in sorted({*results, *excused, *absent}):

@@ -147,7 +147,7 @@ def _describe(screen: Screen, site: InventoryFile, path: Path) -> None:
         screen.row("inventory", f"{path}: valid, sha256 {site.sha256}")
         screen.row("nodes", ", ".join(model.nodes))
         say(f"node_digest {node_digest(list(model.nodes))}")
-        guests = [guest.id for guest in model.guests]
+        guests = [guest.id for guest in model.guests] if model.standby is None else list(model.standby.guests)
         if model.find_guests is not None:
             guests.append("the HA guests that each run finds")
         screen.row("guests", ", ".join(guests) or "none")
@@ -242,6 +242,8 @@ def warnings(site: InventoryFile) -> Iterator[str]:
     yield from unknown_tests(site)
     if size := too_large(len(site.model.nodes), len(site.model.guests)):
         yield f"the inventory has {size}; runs may be slow, and may end with “can't tell”"
+    if site.model.standby is not None:  # the rest is about tests that don't apply to it
+        return
     if bare := [name for name, has in controls(site.model).items() if not any(has)]:
         yield (
             f"{', '.join(bare)}: no power control, so tests lose a node by isolation and cut no power; "

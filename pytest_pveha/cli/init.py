@@ -308,7 +308,7 @@ def _write(path: Path, description: Description, site: _Site, packages: MissingP
     from pytest_pveha.clock import LiveClock
     from pytest_pveha.describe.files import record_of, record_text, write_new
     from pytest_pveha.describe.guest_blocks import as_rules
-    from pytest_pveha.describe.people import fill_in
+    from pytest_pveha.describe.people import ask_names, fill_in
     from pytest_pveha.describe.power_control import choose_power
     from pytest_pveha.describe.yaml_text import YamlText
     from pytest_pveha.inventory import load
@@ -319,12 +319,18 @@ def _write(path: Path, description: Description, site: _Site, packages: MissingP
     site.ask_bmc_login(description.draft)  # the record has it too, or --update would take it for a change
     draft, now = deepcopy(description.draft), LiveClock().utc().astimezone()
     del draft.data["site"]["version"]  # the next update would outdate it
-    description.propose(draft)
-    choose_power(draft, person)
-    fill_in(draft, person, getpass.getuser())
+    tested = 0
+    if description.propose_standby(draft, person):
+        ask_names(draft, person, getpass.getuser())
+        guests = f"the standby for {counted(len(draft.get('standby', 'guests')), 'guest')}"
+    else:
+        description.propose(draft)
+        choose_power(draft, person)
+        fill_in(draft, person, getpass.getuser())
+        tested = len(draft.get("guests") or ())
+        guests = counted(tested, "HA guest")
+        as_rules(draft, keep_list=site.options.list_guests)
     site.offer_signing_key(draft, path)
-    tested = len(draft.get("guests") or ())
-    as_rules(draft, keep_list=site.options.list_guests)
     if tested and not site.options.list_guests:
         draft.note("guests", line=f"to probe an application, list its guest; {record_of(path).name} has proposals")
     ask_for_it = f"pveha plan {shell_word(path)} --consent"
@@ -345,7 +351,7 @@ def _write(path: Path, description: Description, site: _Site, packages: MissingP
     say()
     for where, why in draft.unread.items():
         prose(f"not read: {'.'.join(where)}: {why}")
-    say(f"written: {path} ({len(draft.get('nodes'))} nodes, {counted(tested, 'HA guest')})")
+    say(f"written: {path} ({counted(len(draft.get('nodes')), 'node')}, {guests})")
     say(f"         {record_of(path)}, for `pveha init --update` and `pveha simulate`")
     words = re.findall(r"# (guess|confirm|missing|not read): ", text)
     say(f"marked:  {', '.join(f'{count} times `{word}:`' for word, count in Counter(words).items())}")

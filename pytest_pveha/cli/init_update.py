@@ -46,7 +46,7 @@ def update(path: Path, options: argparse.Namespace) -> int:
     for where, why in now.draft.unread.items():
         say(f"{'.'.join(where)}: can't tell, {why}")
     if options.write and (changed or copy != now.simulator or found is None):
-        if inventory.model.find_guests is not None:
+        if inventory.model.find_guests is not None or inventory.model.standby is not None:
             wanted, overruled = apply(only_listed(changed, written), written)
         else:
             wanted, overruled = apply(changed, written)

@@ -15,8 +15,10 @@ from pytest_pveha.describe.guest_blocks import GOLD, guests
 from pytest_pveha.describe.lasting_trust import prefer_authority
 from pytest_pveha.describe.network_blocks import bmcs, networks, quorum_device
 from pytest_pveha.describe.own_guests import propose
+from pytest_pveha.describe.people import Person
 from pytest_pveha.describe.simulated_copy import simulated_copy
 from pytest_pveha.describe.source import Source
+from pytest_pveha.describe.standby import propose_standby
 from pytest_pveha.describe.storage_blocks import backup, ceph, replication, storages
 from pytest_pveha.errors import PvehaError
 from pytest_pveha.handles.cluster import Cluster
@@ -48,6 +50,8 @@ class Description:
     """The block ``simulator`` of a copy."""
     propose: Callable[[Draft], None]
     """Adds to a draft what only a new inventory gets."""
+    propose_standby: Callable[[Draft, Person | None], bool]
+    """Turns a draft into that of a standby if the site is one, and returns whether it is."""
 
 
 def describe(
@@ -112,4 +116,4 @@ def read_blocks(source: Source, draft: Draft, say: Callable[[str], None]) -> Des
         say(read.__name__.replace("_", " "))
         read(source, draft)
     draft.unread |= source.trouble
-    return Description(draft, simulated_copy(source, draft), partial(propose, source))
+    return Description(draft, simulated_copy(source, draft), partial(propose, source), partial(propose_standby, source))

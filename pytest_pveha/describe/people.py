@@ -68,6 +68,11 @@ def fill_in(draft: Draft, person: Person | None, user: str) -> None:
                 feeds = _answer(draft, question, person, feeds)
             else:
                 _answer(draft, question, person)
+    ask_names(draft, person, user)
+
+
+def ask_names(draft: Draft, person: Person | None, user: str) -> None:
+    """Ask who is responsible, and mark what stays open."""
     _answer(draft, InventoryQuestion(("evidence", "operator"), "Who runs the tests", "NAME"), person, user)
     _answer(draft, InventoryQuestion(("evidence", "approver"), "Who accepts the result", "NAME"), person)
     team = "acknowledged_by: TEAM, acknowledged_on: YYYY-MM-DD, on_call: CONTACT"

@@ -16,6 +16,7 @@ _KEPT = (
     "ceph",
     "quorum_device",
     "replication",
+    "standby",
     "organisation",
     "levels",
     "waivers",

@@ -22,7 +22,7 @@ from pytest_pveha.terms.guest_id import GuestId
 
 _ROOMS = ("room", "datacenter", "rack")
 """Buckets of Ceph's CRUSH map that are failure domains above hosts, in the order to look for them."""
-_COPIES = 100
+COPIES = 100
 """Guest numbers to reserve for restored copies."""
 
 
@@ -95,7 +95,7 @@ def free_range(source: Source, least: int, count: int, besides: Collection[int] 
 
 def restores_onto(source: Source, draft: Draft, onto: Defined) -> None:
     """Describe restores to that storage."""
-    draft.put("backup", "restore", "ids", value=free_range(source, 9000, _COPIES), guess="free numbers")
+    draft.put("backup", "restore", "ids", value=free_range(source, 9000, COPIES), guess="free numbers")
     draft.put("backup", "restore", "storage", value=onto.name, guess="it takes disks like those of HA guests")
     line = "checksum_file: /etc/os-release  # a constant file of every guest; a larger one proves more"
     draft.lack("backup", "restore", line=line)

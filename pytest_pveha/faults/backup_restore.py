@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Hashable, Iterable, Iterator, Mapping
+from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass
 from math import inf
 
 from pytest_pveha.clock import READ, SECOND
-from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.errors import NotMet, ProtocolError, SiteError
 from pytest_pveha.failover.memory import free_memory
 from pytest_pveha.failover.model import Loss
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, Reach, Restoring, Undo
@@ -22,7 +22,7 @@ from pytest_pveha.handles import job_exclusions, next_id, restored_guests
 from pytest_pveha.handles.backups import NOT_OWNER, WRONG_KEY, Backup, Backups, Contents
 from pytest_pveha.handles.cluster import BackupJob
 from pytest_pveha.handles.guest import Guest
-from pytest_pveha.handles.isolation import hazards, isolated, kept_volumes, new_volumes
+from pytest_pveha.handles.isolation import configured_memory, hazards, isolated, kept_volumes, new_volumes
 from pytest_pveha.handles.restored_guests import UNUSED, TaskState
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storages import HOLDS_GUESTS
@@ -34,8 +34,9 @@ from pytest_pveha.observe.cluster_state import ClusterState
 from pytest_pveha.observe.copies import Original, RestoredCopy, age, original, restore_failed
 from pytest_pveha.observe.free_numbers import places, vacant
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.standby import Takeover
 from pytest_pveha.record.kinds import BackupLine, Note
-from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.finding import Finding, carrying
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.identity import without_identity
 from pytest_pveha.terms.refusals import (
@@ -66,11 +67,6 @@ _DISK = re.compile(r"-disk-(?P<index>[0-9]+)(?:\.[a-z0-9]+)?$")
 
 STUB = frozenset({"memory", "lock", "digest"})
 """The only keys of a guest's configuration while a restore to it runs, or after one failed (qemu-server; seen)."""
-
-
-MIB = 1 << 20
-LEAST_MEMORY = 512 * MIB
-"""Memory of a guest whose configuration has no ``memory`` (qm.conf(5), pct.conf(5))."""
 
 
 def _no_free_vmid(observer: Observer) -> Finding | None:
@@ -374,24 +370,23 @@ def chosen(observer: Observer, guest: Guest) -> Choice:
 
     Raises:
         PreflightRefused: there is no backup or no free number, or the site doesn't say.
-        NotMet: the cluster can't open the backup.
+        NotMet: the cluster can't open the backup, or a standby couldn't start the guest.
     """
     site = observer.site
     if site.backups is None or (terms := site.backups.block.restore) is None:
         raise refusal(INVENTORY_INCOMPLETE, "the inventory has no block backup.restore, so nothing is restored")
     try:
+        if site.standby is not None:
+            return _of_first_site(observer, guest)
         before = original(observer, guest)
         backups = backups_with(site, guest.sid)
         source = node_with_newest(site, backups, guest.sid, before.node)
-        backup = _newest(observer, backups, guest, source)
+        backup = newest_backup(site, backups, guest.sid, source)
+        _note_age(observer, backup)
         node = source
         if backups.shared():
-            node = terms.node or _recovery_node(site, backup, terms.storage) or _roomiest(observer)
-        if (number := _vacant(observer, site.backups, terms, node)) is None:
-            first, last = terms.ids
-            hint = next_id.policy(site.cluster).hint
-            raise refusal(NO_FREE_ID, f"no number from {first} to {last}{hint} is free; widen backup.restore.ids")
-        copy = str(GuestId(GuestId.of(guest.sid).kind, str(number)))
+            node = terms.node or _recovery_node(site, backup, terms.storage) or _roomiest(observer, site.nodes.names)
+        copy = _id_of_copy(observer, guest, terms, node)
         contents = _contents(observer, backups, backup, copy, node)
         if contents.is_of_another(site.copies.settings(guest.sid, before.node) or {}):
             raise SiteError(f"{backup.volume} couldn't be read at first, and is another guest's")
@@ -400,6 +395,28 @@ def chosen(observer: Observer, guest: Guest) -> Choice:
             SITE_UNREADABLE, f"what would be restored cannot be told, so nothing was made: {error}"
         ) from error
     return Choice(guest, backup, copy, node, terms, before, contents)
+
+
+def _of_first_site(observer: Observer, guest: Guest) -> Choice:
+    """Choose the newest usable backup that a standby has of the guest, and a node that can start it."""
+    takeover = Takeover(observer.site)
+    if obstacle := takeover.obstacle(guest.sid):
+        raise carrying(NotMet(obstacle.text, obstacle.details), obstacle)
+    saved, terms = takeover.saved(guest.sid), takeover.terms
+    _note_age(observer, saved.usable[0])
+    node = _roomiest(observer, takeover.nodes_for(guest.sid))
+    copy = _id_of_copy(observer, guest, terms, node)
+    return Choice(guest, saved.usable[0], copy, node, terms, Original.saved_as(saved.contents.settings), saved.contents)
+
+
+def _id_of_copy(observer: Observer, guest: Guest, terms: Restore, node: str) -> str:
+    site = observer.site
+    assert site.backups is not None
+    if (number := _vacant(observer, site.backups, terms, node)) is None:
+        first, last = terms.ids
+        hint = next_id.policy(site.cluster).hint
+        raise refusal(NO_FREE_ID, f"no number from {first} to {last}{hint} is free; widen backup.restore.ids")
+    return str(GuestId(GuestId.of(guest.sid).kind, str(number)))
 
 
 def planned(observer: Observer, choice: Choice, tag: str, *, live: bool, at_most: float = inf) -> GuestRestored:
@@ -443,7 +460,7 @@ def planned(observer: Observer, choice: Choice, tag: str, *, live: bool, at_most
         choice.terms.storage,
         choice.backup.volume,
         choice.backup.size,
-        _memory(settings),
+        configured_memory(settings),
         tag,
         site.copies.user,
         int(site.clock.now().utc / SECOND + offset.offset - offset.error) - EARLIER,
@@ -510,12 +527,10 @@ def newest_backup(site: Site, backups: Backups, sid: str, node: str) -> Backup:
     raise refusal(NO_BACKUP, f"there is no backup of {sid} on {backups.block.storage}; nothing can be restored")
 
 
-def _newest(observer: Observer, backups: Backups, guest: Guest, node: str) -> Backup:
-    newest = newest_backup(observer.site, backups, guest.sid, node)
-    least, most = age(observer, newest)
-    line = BackupLine(guest.sid, newest.volume, newest.taken, least, most, newest.size, newest.verification)
+def _note_age(observer: Observer, backup: Backup) -> None:
+    least, most = age(observer, backup)
+    line = BackupLine(backup.sid, backup.volume, backup.taken, least, most, backup.size, backup.verification)
     line.write_to(observer.write)
-    return newest
 
 
 def _contents(observer: Observer, backups: Backups, backup: Backup, copy: str, node: str) -> Contents:
@@ -547,16 +562,9 @@ def _recovery_node(site: Site, backup: Backup, storage: str) -> str | None:
     return None
 
 
-def _roomiest(observer: Observer) -> str:
-    """Return the inventory's node with the most free memory."""
-    site = observer.site
-    memory = site.memory()
-    here = {name: total - used for name, (total, used) in memory.items() if name in site.nodes.names}
+def _roomiest(observer: Observer, nodes: Collection[str]) -> str:
+    """Return the one of these nodes with the most free memory."""
+    here = {name: total - used for name, (total, used) in observer.site.memory().items() if name in nodes}
     if not here:
         raise SiteError("no node says how much memory is free")
     return max(sorted(here), key=lambda name: here[name])
-
-
-def _memory(settings: dict[str, str]) -> int:
-    text = settings.get("memory", "").rpartition("=")[2]
-    return int(text) * MIB if text.isdecimal() else LEAST_MEMORY

@@ -439,7 +439,7 @@ class Cluster:
         if len(clusters) != 1:
             raise ProtocolError(
                 f"GET {path} names {'no cluster: this node stands alone' if not clusters else 'several clusters'}; "
-                f"is {reply.endpoint} the right endpoint?"
+                f"is {reply.endpoint} the right endpoint? A single standby node needs `pvecm create NAME` first"
             )
         members = [row for row in rows if row.values.get("type") == "node"]
         online = once(((row.name("name"), row.truth("online")) for row in members), f"GET {path}")

@@ -107,6 +107,7 @@ def site_over(inventory: InventoryFile, api: PveApi, nodes: Nodes, clock: Clock)
             if name.startswith("ceph_") and block.cidr is not None
         },
         test_guests=inventory.model.test_guests,
+        standby=inventory.model.standby,
         expected_version=inventory.model.site.version or "",
         kept_out=inventory.kept_out,
         layout=layout_of(inventory),

@@ -211,6 +211,11 @@ def hardware(config: Mapping[str, str], raw: Iterable[tuple[str, str]] = ()) -> 
     )  # fmt: skip
 
 
+def has_agent(config: Mapping[str, str]) -> bool:
+    """Return whether a VM's options switch the QEMU guest agent on."""
+    return _main_value(config.get("agent", ""), "enabled") in ("1", "on", "yes", "true")
+
+
 def nics(config: Mapping[str, str]) -> dict[str, Nic]:
     """Return the guest's NICs by their keys."""
     found = {}

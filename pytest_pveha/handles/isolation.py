@@ -29,6 +29,8 @@ _OWNER = re.compile(r"[^:/]+:(?:.*/)?(?:vm|base|subvol|basevol)-(?P<number>\d+)-
 _CLOUD_INIT = re.compile(r".*[:/](?:vm-\d+-)?cloudinit(?:\.\w+)?")
 _SIZE = re.compile(r"(?P<number>\d+(?:\.\d+)?)(?P<unit>[KMGT]?)")
 _OFF = ("0", "no", "off", "false")
+_DEFAULT_MIB = 512
+"""Memory of a guest whose configuration has no ``memory``."""
 
 
 def isolated(settings: Mapping[str, str], tag: str) -> dict[str, str]:
@@ -101,6 +103,12 @@ def new_volumes(settings: Mapping[str, str], saved: Collection[str]) -> list[int
     drives = (options for key, (_, options) in _drives(settings).items() if key in saved or "rootfs" in settings)
     sizes = (_SIZE.fullmatch(options.get("size", "")) for options in drives)
     return [int(float(size["number"]) * 1024 ** " KMGT".index(size["unit"] or " ")) if size else 0 for size in sizes]
+
+
+def configured_memory(settings: Mapping[str, str]) -> int:
+    """Return the guest's memory in bytes."""
+    text = settings.get("memory", "").rpartition("=")[2]
+    return (int(text) if text.isdecimal() else _DEFAULT_MIB) << 20
 
 
 def _drives(settings: Mapping[str, str]) -> dict[str, tuple[str, dict[str, str]]]:

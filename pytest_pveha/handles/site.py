@@ -24,6 +24,7 @@ from pytest_pveha.handles.storage_health import HealthCommand
 from pytest_pveha.handles.storages import Storages
 from pytest_pveha.handles.zfs_cache import without_cache
 from pytest_pveha.inventory.own_guests import OwnGuests
+from pytest_pveha.inventory.standby import Standby
 
 
 @dataclass(slots=True)
@@ -83,6 +84,8 @@ class Site:
     """The node that our own update has put into maintenance. That is no fault of the site."""
     found_free: dict[int, Deadline] = field(default_factory=dict)
     """Guest numbers that owned nothing on any storage, each with the end of the time for which that is trusted."""
+    standby: Standby | None = None
+    """The inventory's block of that name."""
 
     @property
     def lease_on(self) -> Nodes:

@@ -25,7 +25,7 @@ from pytest_pveha.readiness.check import Check
 from pytest_pveha.run.current import open_run
 from pytest_pveha.run.interlock_check import interlock_check
 from pytest_pveha.run.site_checks import SiteChecks
-from pytest_pveha.scenario import restores, site_guests, site_nodes
+from pytest_pveha.scenario import restores, site_guests, site_nodes, standby
 from pytest_pveha.scenario.claims import Claims
 from pytest_pveha.scenario.guest_homes import Homes, homes_of
 from pytest_pveha.scenario.node_bmc import NodeBmc
@@ -157,6 +157,12 @@ def whole_tier(site: Site, objectives: Objectives, request: pytest.FixtureReques
     tier = restores.whole_tier(open_run(request.config).observer, request.param, within)
     site_guests.protected(tier.guests[0], site, objectives.restore_rto)
     return tier
+
+
+@pytest.fixture
+def standby_tier(site: Site, request: pytest.FixtureRequest) -> standby.StandbyTier:
+    """One tier of ``standby.guests``, with its guests in start order, its checks, and the operator's steps."""
+    return standby.standby_tier(site, open_run(request.config).declared.model, request.param)
 
 
 @pytest.fixture

@@ -14,6 +14,7 @@ from pytest_pveha.inventory.hardware import Feed, Network, Node, Switch
 from pytest_pveha.inventory.own_guests import OwnGuests
 from pytest_pveha.inventory.people import Consent, Evidence, Organisation
 from pytest_pveha.inventory.simulated import Simulator
+from pytest_pveha.inventory.standby import Standby
 from pytest_pveha.inventory.storage import Backup, Ceph, Replication, SharedStorage
 from pytest_pveha.inventory.values import Label, NetworkName, NodeName, Slug, StorageId
 from pytest_pveha.inventory.workload import ChangedLevel, FindGuests, Guest, Objectives, Service, Waiver
@@ -52,6 +53,8 @@ class Inventory(Block):
     """Hyper-converged Ceph; absent = not applicable."""
     backup: Backup | None = None
     """Backups; absent = not applicable."""
+    standby: Standby | None = None
+    """If present, this inventory is only about taking over another site's guests."""
     storages: Mapping[StorageId, SharedStorage] = Field(default_factory=dict)
     """Shared storages to test or to wait for, by their names in PVE; absent = not applicable."""
     quorum_device: QuorumDevice | None = None
@@ -82,6 +85,13 @@ class Inventory(Block):
     def served(self) -> Mapping[str, SharedStorage]:
         """The storages whose servers are tested."""
         return {name: storage for name, storage in self.storages.items() if storage.has_server}
+
+    @property
+    def names(self) -> dict[str, str]:
+        """The names that the inventory gives to guests, by their ids."""
+        if self.standby is not None:
+            return {sid: guest.name for sid, guest in self.standby.guests.items() if guest.name}
+        return {guest.id: guest.name for guest in self.guests if guest.name}
 
     def guest(self, guest_id: str) -> Guest | None:
         """Return the guest with that id, if there is one."""

@@ -14,12 +14,16 @@ from pytest_pveha.inventory.findings import meant
 from pytest_pveha.inventory.hardware import Node
 from pytest_pveha.inventory.model import Inventory
 from pytest_pveha.inventory.simulated import Simulator
+from pytest_pveha.inventory.standby import SCENARIO
 from pytest_pveha.inventory.values import is_guest_id
 from pytest_pveha.inventory.workload import Probe
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.production import empties_nodes
 
 Rule = Callable[[Inventory], Iterator[InventoryFinding]]
+
+_NEED_AN_ORIGINAL: Final = ("live", "checksum_file", "required", "check_inside", "budget", "whole_tiers")
+"""The keys of ``backup.restore`` that are about a cluster's own guests."""
 
 
 def broken_rules(inventory: Inventory) -> Iterator[InventoryFinding]:
@@ -112,7 +116,7 @@ def known_names(inventory: Inventory) -> Iterator[InventoryFinding]:
         if inventory.backup.restore:
             yield from _known(("backup", "restore", "node"), inventory.backup.restore.node, nodes, "node", "nodes")
             tested = {guest.id: guest.tier for guest in inventory.ha_guests}
-            for sid in inventory.backup.restore.guests:
+            for sid in inventory.backup.restore.guests if inventory.standby is None else ():
                 if not _may_be_found(inventory, sid):
                     yield from _known(("backup", "restore", "guests", sid), sid, list(tested), "guest", "the HA guests")
             used = tiers if inventory.find_guests else list(tested.values())
@@ -379,6 +383,39 @@ def without_proxmox(inventory: Inventory) -> Iterator[InventoryFinding]:
             yield InventoryFinding(where, "can't be combined with cluster.proxmox: false; remove one of the two")
 
 
+def standby_is_only_that(inventory: Inventory) -> Iterator[InventoryFinding]:
+    """A standby's inventory has no guests of its own, and no check that needs an original."""
+    if inventory.standby is None:
+        return
+    for key in ("guests", "find_guests", "test_guests"):
+        if getattr(inventory, key):
+            yield InventoryFinding((key,), "can't be combined with standby; test HA with an inventory of its own")
+    restore = inventory.backup.restore if inventory.backup else None
+    if restore is None:
+        yield InventoryFinding(("standby",), "needs backup.storage and backup.restore; expected both")
+        return
+    keys: list[Where] = [(key,) for key in _NEED_AN_ORIGINAL if getattr(restore, key)]
+    keys += [("guests", sid, "checksum_file") for sid, own in restore.guests.items() if own.checksum_file]
+    for where in keys:
+        yield InventoryFinding(("backup", "restore", *where), "doesn't apply to a standby; remove it")
+    for sid in restore.guests:
+        where = ("backup", "restore", "guests", sid)
+        yield from _known(where, sid, list(inventory.standby.guests), "guest", "standby.guests")
+
+
+def standby_has_objectives(inventory: Inventory) -> Iterator[InventoryFinding]:
+    """The first site's guests have existing tiers, which allow for the age of a backup."""
+    if inventory.standby is None:
+        return
+    tiers = list(inventory.objectives.tiers)
+    for sid, guest in inventory.standby.guests.items():
+        yield from _known(("standby", "guests", sid, "tier"), guest.tier, tiers, "tier", "objectives.tiers")
+    for tier in inventory.standby.tiers:
+        if tier in tiers and not inventory.objectives.tier(tier, SCENARIO).rpo:
+            what = "has no rpo; expected the greatest age of a backup on the standby, like rpo: 48 h"
+            yield InventoryFinding(("objectives", "tiers", tier), what)
+
+
 def api_is_usable(inventory: Inventory) -> Iterator[InventoryFinding]:
     """The inventory pins the certificate of each endpoint, in exactly one way."""
     api = inventory.cluster.api
@@ -472,7 +509,7 @@ def real_site_is_complete(inventory: Inventory) -> Iterator[InventoryFinding]:
         )
     else:
         where: Where = ("cluster", "api")
-        if len(api.endpoints) < 2:
+        if len(api.endpoints) < min(2, len(inventory.nodes)):
             saw = f"{len(api.endpoints)} endpoint" if len(api.endpoints) == 1 else "no endpoints"
             yield InventoryFinding(
                 (*where, "endpoints"), f"{saw}; expected two or more, because a test takes one of them away"
@@ -614,6 +651,8 @@ RULES: Final[tuple[Rule, ...]] = (
     storages_can_fail_over,
     tested_guests_have_ha,
     without_proxmox,
+    standby_is_only_that,
+    standby_has_objectives,
     api_is_usable,
     backup_server_is_known,
     alerts_can_be_read,

@@ -38,6 +38,7 @@ from pytest_pveha.inventory.values import (
     Word,
     kind,
 )
+from pytest_pveha.terms.guest_id import GuestId
 
 if TYPE_CHECKING:
     from pytest_pveha.inventory.model import Inventory
@@ -285,6 +286,9 @@ class Simulator(Block):
     """Nodes that have just been removed from the cluster. HA lists them for another hour."""
     guests: tuple[SimulatedGuest, ...] = ()
     """Guests that differ, and guests that the inventory doesn't list elsewhere."""
+    first_site: tuple[SimulatedGuest, ...] = ()
+    """Guests of another site that differ, or that `standby` doesn't list. Only their backups are here. Keys as in
+    `guests`."""
     bmcs: tuple[SimulatedBmc, ...] = ()
     """How BMCs behave. The protocol is `nodes.NAME.bmc.driver`."""
 
@@ -375,7 +379,7 @@ def simulator_spec(inventory: Inventory, folder: Path = Path()) -> dict[str, Any
             str(folder / Path(name).expanduser()) if name.endswith(".py") else name for name in simulator.defects
         ],
         "ceph": ceph_spec(simulator.ceph, inventory.ceph) if inventory.ceph is not None else None,
-        "backup": backup_spec(inventory, simulator.backup),
+        "backup": backup_spec(inventory, simulator.backup, _first_site(inventory, simulator)),
         "monitoring": inventory.alerts is not None,
         "operator": simulator.operator.model_dump() if simulator.operator else None,
         "nodes": [
@@ -406,6 +410,23 @@ def simulator_spec(inventory: Inventory, folder: Path = Path()) -> dict[str, Any
             for name, service in inventory.services.items()
         ],
     }
+
+
+def _first_site(inventory: Inventory, simulator: Simulator) -> list[dict[str, Any]]:
+    """Return the guests of which the site has only backups."""
+    played = {sid: SimulatedGuest(id=sid) for sid in (inventory.standby.guests if inventory.standby else ())}
+    played |= {guest.id: guest for guest in simulator.first_site}
+    return [
+        {
+            "vmid": GuestId.of(sid).vmid,
+            "kind": GuestId.of(sid).kind,
+            "name": inventory.names.get(sid) or play.name or f"first-{GuestId.of(sid).number}",
+            "node": "",
+            "memory_bytes": play.memory or simulator.guest_memory,
+            **_ha_of(play),
+        }
+        for sid, play in played.items()
+    ]
 
 
 def served_probes(probes: Iterable[Probe]) -> list[Probe]:

@@ -45,7 +45,7 @@ class SimulatedBackup(Block):
     """Additional configuration of the backed-up VMs, such as `hostpci0`."""
 
 
-def backup_spec(inventory: Inventory, play: SimulatedBackup) -> dict[str, Any] | None:
+def backup_spec(inventory: Inventory, play: SimulatedBackup, synced: list[dict[str, Any]]) -> dict[str, Any] | None:
     """The backup server as the simulator is told it; None where none is in scope."""
     if inventory.backup is None:
         return None
@@ -64,4 +64,5 @@ def backup_spec(inventory: Inventory, play: SimulatedBackup) -> dict[str, Any] |
         "token_lacks": list(play.token_lacks),
         "guest": GuestId.of(play.guest).vmid if play.guest else 0,
         "extra_config": dict(play.config),
+        "synced": synced,
     }

@@ -65,6 +65,8 @@ class Requirement:
     another requirement is rejected for that."""
     needs_recovery: bool = False
     """Whether at least one guest must have recovered in its tests."""
+    optional: bool = False
+    """Whether only sites to which one of its tests applies are asked."""
 
 
 _FENCING = tuple(
@@ -158,6 +160,13 @@ REQUIREMENTS: Final = (
         measured_by=("load_slowdown", "rebuild_slowdown"),
     ),
     Requirement("restore", "Backups restore completely and in time", ("backup/test_restore.py",)),
+    Requirement(
+        "standby",
+        "The standby can take over the first site's guests",
+        ("backup/test_standby.py",),
+        newer=True,
+        optional=True,
+    ),
     Requirement(
         "failover-failback",
         "Guests fail over and back as their rules say",
@@ -289,6 +298,8 @@ def answers(tests: Sequence[Judged], facts: Facts, table: Sequence[Requirement] 
     }
     listed = [*left_out, *(test.id for test in tests)]
     asked = [one for one in table if not one.newer or any(is_named(*pair) for pair in product(one.tests, listed))]
+    applying = [*left_out, *(test.id for test in tests if test.verdict != NOT_APPLICABLE)]
+    asked = [one for one in asked if not one.optional or any(is_named(*pair) for pair in product(one.tests, applying))]
     asked = [_as_listed(requirement, listed) for requirement in asked]
     charged = {phase for requirement in asked for phase in _failed_by(requirement, tests)}
     asked = [replace(one, not_about=tuple(charged.intersection(one.not_about))) for one in asked]

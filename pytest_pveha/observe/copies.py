@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from pytest_pveha.clock import READ, Instant
 from pytest_pveha.errors import NotMet, SiteError
@@ -13,6 +13,7 @@ from pytest_pveha.handles.agent import AgentAway
 from pytest_pveha.handles.backups import Backup
 from pytest_pveha.handles.digests import digested
 from pytest_pveha.handles.guest import Guest
+from pytest_pveha.handles.guest_devices import has_agent
 from pytest_pveha.handles.isolation import addresses, foreign_volumes, hazards, open_links
 from pytest_pveha.handles.restored_guests import TaskState
 from pytest_pveha.observe import limits, progress
@@ -48,6 +49,13 @@ class Original:
     digest: str
     process: int
     disks: Mapping[str, str]
+    saved: Mapping[str, str] | None = None
+    """Its configuration in the backup, if it runs at another site. Nothing else is known of it then."""
+
+    @classmethod
+    def saved_as(cls, settings: Mapping[str, str]) -> Original:
+        """Return a guest of another site."""
+        return cls("", "", 0, {}, settings)
 
 
 @dataclass(frozen=True, slots=True)
@@ -229,6 +237,21 @@ def answers_inside(copy: RestoredCopy) -> Condition:
     return Condition(f"the copy of {copy.of.sid} responds inside", ask, limit=BOOTS)
 
 
+def can_respond(sid: str, settings: Mapping[str, str]) -> bool:
+    """Return whether anything reaches an isolated copy of the guest with this configuration."""
+    return GuestId.of(sid).is_container or has_agent(settings)
+
+
+def comes_up(copy: RestoredCopy) -> Condition:
+    """The copy of another site's guest responds inside. Of a VM without an agent, only the process can be seen."""
+    return answers_inside(copy) if can_respond(copy.sid, copy.original.saved or {}) else runs(copy)
+
+
+def still_up(copy: RestoredCopy) -> Condition:
+    """The same once more. It marks the end of the checks in the copy."""
+    return replace(comes_up(copy), name=f"the copy of {copy.of.sid} is up after its checks")
+
+
 # --- kept apart ------------------------------------------------------------------------------------------------------
 
 
@@ -256,7 +279,8 @@ def keep_apart(observer: Observer, copy: RestoredCopy) -> None:
 def reaches(observer: Observer, copy: RestoredCopy, settings: Mapping[str, str]) -> list[str]:
     """Say how the copy could disturb its original or other machines; empty if it cannot."""
     site = observer.site
-    theirs = site.copies.settings(copy.of.sid, copy.original.node) or {}
+    if (theirs := copy.original.saved) is None:
+        theirs = site.copies.settings(copy.of.sid, copy.original.node) or {}
     reasons = [f"{card} is up" for card in open_links(settings)]
     reasons += [f"{key} is set" for key in hazards(settings)]
     reasons += [f"{key} ({volume}) isn't its own volume" for key, volume in _foreign(observer, copy, settings).items()]

@@ -37,7 +37,7 @@ def ask_papers(inventory: InventoryFile, today: date, key: Key, *, unnamed: bool
         runbook = organisation.known(path, block.acknowledged_by, block.acknowledged_on, block.revalidate_every, today)
         yield PreflightAnswer(runbook.verdict, organisation.RUNBOOK, runbook.saw, blocks=False)
     backup = inventory.model.backup
-    if backup is not None and backup.restore is not None:
+    if backup is not None and backup.restore is not None and inventory.model.standby is None:
         promised = inventory.model.objectives.restore_rto
         answer = (
             no("none, so a restore can't prove anything; set objectives.restore_rto")

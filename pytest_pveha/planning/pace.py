@@ -119,7 +119,8 @@ class Pace:
         if GuestMoved.kind in kinds:
             return 2 * self.migrations.get(taken.guest, 0.0)
         if GuestRestored.kind in kinds:
-            return self.restores.get(taken.guest or taken.targets.get("whole_tier", ""), 0.0)
+            tier = taken.targets.get("whole_tier") or taken.targets.get("standby_tier", "")
+            return self.restores.get(taken.guest or tier, 0.0)
         if cuts := {kind for kind in kinds if by_kind()[kind].family == "power"}:  # a node's means decide on one
             kinds = (kinds - cuts - {Isolation.kind}) | {min(cuts)}
         boots = [kind for kind in kinds if _boots(kind, marked)]
@@ -195,6 +196,8 @@ def _restores(site: Site) -> dict[str, float]:
     if site.backups is None or site.backups.block.restore is None:
         return {}
     own, left = site.backups.block.storage, {guest.sid: guest.tier for guest in site.guests}
+    if site.standby is not None:
+        left = {sid: guest.tier for sid, guest in site.standby.guests.items()}
     longer: dict[str, float] = {}
     for storage in sorted(site.storages.defined().values(), key=lambda storage: storage.name != own):
         if not (left and storage.takes_backups):

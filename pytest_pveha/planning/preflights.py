@@ -56,7 +56,10 @@ def _on_node(verb: str) -> Maker:
 
 
 def _guest(faults: Faults, sid: str) -> Guest:
-    return next(guest for guest in faults.run.site.guests if guest.sid == sid)
+    site = faults.run.site
+    if site.standby is not None:
+        return Guest(sid, site.standby.guests[sid].tier, None, ())
+    return next(guest for guest in site.guests if guest.sid == sid)
 
 
 def _served(faults: Faults, name: str) -> tuple[Served, SiteNodes]:
@@ -199,7 +202,8 @@ class Preflights:
 
     def _is(self, kind: Kind, target: str, test: SuiteTest) -> bool:
         site = self._observer.site
-        of_kind = {"node": site.nodes.names, "guest": site.guests.sids, "storage": [test.params.get("served")]}
+        guests = site.guests.sids if site.standby is None else list(site.standby.guests)
+        of_kind = {"node": site.nodes.names, "guest": guests, "storage": [test.params.get("served")]}
         return kind == "cluster" or target in of_kind[kind]
 
     def _ask(self, make: Make, target: str, variant: object) -> Iterator[Finding]:

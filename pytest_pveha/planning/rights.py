@@ -54,7 +54,7 @@ def ask_rights(inventory: InventoryFile, observer: Observer) -> Iterator[Preflig
         yield from _windows_canaries(site, canaries)
     if inventory.model.test_guests is not None:
         yield _line("may use test guests", site, partial(_for_test_guests, inventory, site))
-    if site.backups is not None:
+    if site.backups is not None and site.standby is None:
         seen = answer_to(f"{_OURS} sees the guests' backups", partial(_backups, observer, site.backups), blocks=False)
         yield seen
         if site.backups.block.restore is not None and seen.verdict == "yes":

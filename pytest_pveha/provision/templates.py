@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass, replace
 
-from pytest_pveha.handles.guest_devices import hardware
+from pytest_pveha.handles.guest_devices import hardware, has_agent
 from pytest_pveha.handles.isolation import hazards, new_volumes
 from pytest_pveha.handles.site import Site
 from pytest_pveha.provision.own_guest import OwnGuest, backup_changes
@@ -15,7 +15,6 @@ from pytest_pveha.terms.refusals import BAD_TEMPLATE, refusal
 _DROPPED = re.compile(r"(?:net|ipconfig)\d+|onboot|protection")
 _NOT_INHERITED = re.compile(r"digest|description|template|parent|meta|smbios1|vmgenid|unused\d+|ci\w+|sshkeys")
 """What a clone gets anew or not at all, and cloud-init's logins, which belong in no journal."""
-_AGENT = re.compile(r"(?:^|,)(?:enabled=)?(?:1|on|yes|true)(?:,|$)")
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +67,7 @@ def read_template(site: Site, sid: str, *, addressed: bool = False) -> Template:
     obstacles = {
         f"{sid} is not a template, so its clones might act as that guest": settings.get("template") != "1",
         f"template {sid} runs Windows, where writes can't be measured": settings.get("ostype", "").startswith("w"),
-        f"template {sid} has no guest agent in its options": is_vm and not _AGENT.search(settings.get("agent", "")),
+        f"template {sid} has no guest agent in its options": is_vm and not has_agent(settings),
         f"template {sid} has a disk or folder of its node": any(not one.storage and not one.medium for one in drives),
         f"template {sid} has lxc.* settings, which no tool removes": any(key.startswith("lxc.") for key in settings),
         f"template {sid} has no cloud-init drive, so its clones can't get test_guests.addresses": (

@@ -137,7 +137,7 @@ class Evidence:
             "nodes": sorted(run.found.nodes),
             "versions": run.versions,
             "ticket": None if consent is None else consent.ticket,
-            "guests": {guest.id: guest.name for guest in run.declared.model.guests if guest.name},
+            "guests": run.declared.model.names,
             "comparison": self.comparison,
             "operator": evidence.operator,
             "approver": evidence.approver,

@@ -279,6 +279,8 @@ def _targets(inventory: InventoryFile, scene: PlanScene, master: str | None, sub
         return [name for name, node in inventory.model.nodes.items() if node.feed == (feed,)]
     if tier := taken.targets.get("whole_tier"):
         return [guest.id for guest in inventory.model.ha_guests if guest.tier == tier]
+    if (tier := taken.targets.get("standby_tier")) and inventory.model.standby:
+        return inventory.model.standby.of_tier(tier)
     if taken.storage:
         return [taken.storage]
     if taken.guest:

@@ -43,6 +43,8 @@ _TESTS = {
 
 def by_test(inventory: InventoryFile, site: Site) -> Iterator[tuple[str, Check]]:
     """Yield every check of the statement that applies to the site, blocking or not, with its readiness test."""
+    if inventory.model.standby is not None:  # the statement is about HA, and the drill asks a standby's checks itself
+        return
     for part, test in _TESTS.items():
         if PARTS[part](site) and (part != "rooms" or room_count(inventory) == 2):
             yield from ((test.format(check.name), check) for check in checks_about(part))

@@ -294,7 +294,7 @@ class Run:
         SnapshotLine("found", self.found.to_json()).write_to(journal.write)
         if plan.destructive and plan.staging.guests:
             self.guard.production().write_to(journal.write)
-        if plan.destructive and plan.scope != WATCH and self.site.cluster.proxmox:
+        if plan.destructive and plan.scope != WATCH and self.site.cluster.proxmox and self.site.standby is None:
             self._write_outlook(plan, history)
 
     def _write_outlook(self, plan: Plan, history: History) -> None:

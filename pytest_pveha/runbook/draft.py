@@ -19,13 +19,14 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.history import History, samples
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.rooms import stretched_rooms
+from pytest_pveha.inventory.standby import SCENARIO
 from pytest_pveha.observe.cluster_state import ClusterState
 from pytest_pveha.passes import one_pass
 from pytest_pveha.readiness.organisation import GAP, date_of
-from pytest_pveha.runbook import ways_out
+from pytest_pveha.runbook import standby, ways_out
 from pytest_pveha.runbook.by_hand import moves
 from pytest_pveha.terms import ha_timers
-from pytest_pveha.terms.durations import length, span
+from pytest_pveha.terms.durations import length, limit, span
 
 _MARKUP = re.compile(r"[\\`*_\[\]<>|&~]")
 
@@ -50,6 +51,8 @@ def draft(inventory: InventoryFile, site: Site, past: History) -> bytes:
             raise SiteError(
                 f"the cluster isn't whole, so a draft would be wrong; for help now, type: pveha assess {inventory.path}"
             )
+        if model.standby is not None:
+            return _with_checksum(_of_standby(inventory, site, past).encode())
         forecast = what_if(site, measured(past))
         fenced = partial(timing.fenced, noticed=state.ring.settles)
         starts = [guest.starts[1] for row in forecast.rows for guest in row.guests if guest.starts]
@@ -74,6 +77,20 @@ def draft(inventory: InventoryFile, site: Site, past: History) -> bytes:
             samples=samples,
         )
     return _with_checksum(text.encode())
+
+
+def _of_standby(inventory: InventoryFile, site: Site, past: History) -> str:
+    template = _templates().get_template("standby.md.j2")
+    return template.render(
+        model=inventory.model,
+        simulated=inventory.simulated,
+        today=date_of(site.clock),
+        gap=GAP,
+        tiers=standby.restores(site, inventory.model),
+        scenario=SCENARIO,
+        limit=limit,
+        took=took(past, "takeover_time"),
+    )
 
 
 def took(past: History, of: str, test: str = "") -> str:

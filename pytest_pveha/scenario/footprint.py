@@ -24,7 +24,9 @@ from pytest_pveha.scenario.roles import side_size
 from pytest_pveha.scenario.target_needs import Need
 from pytest_pveha.terms.finding import Premise
 
-PARAMETRISED: Final = ("victim", "minority", "room", "node", "guest", "link", "feed", "switch", "served", "whole_tier")
+PARAMETRISED: Final = (
+    "victim", "minority", "room", "node", "guest", "link", "feed", "switch", "served", "whole_tier", "standby_tier",
+)  # fmt: skip
 """The fixtures that name a target, in the order in which an id lists them."""
 
 _NO_RESET: Final = (target_needs.harmless_cut, target_needs.harmless_loss_of_quorum, target_needs.no_ha_guests)

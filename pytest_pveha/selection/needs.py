@@ -27,8 +27,8 @@ from pytest_pveha.selection.targets import (
 WORDS = (
     "any_bmc", "backup", "bmcs", "ceph", "even", "feeds", "guests", "links", "live_restore", "losses", "mains",
     "manual_failover", "nodes", "pbs", "proxmox", "quorum_device", "replication", "restore", "rooms", "san",
-    "second_link", "services", "storage_failover", "storage_network", "storages", "switch_hand", "switches",
-    "target", "tiebreaker", "tiebreaker_node", "whole_tiers",
+    "second_link", "services", "standby", "storage_failover", "storage_network", "storages", "switch_hand",
+    "switches", "target", "tiebreaker", "tiebreaker_node", "whole_tiers",
 )  # fmt: skip
 """The arguments of the marker ``needs``."""
 
@@ -48,6 +48,8 @@ def _out_of_scope(item: pytest.Item, inventory: InventoryFile) -> str | None:
         mark.kwargs.get("proxmox") is False for mark in item.iter_markers("needs")
     ):
         return "it needs a Proxmox API, and the inventory says that there is none (cluster.proxmox)"
+    if inventory.model.standby is not None and not _needs(item).get("standby"):
+        return "the inventory describes a standby"
     for marker in item.iter_markers("needs"):
         if (missing := _missing(item, dict(marker.kwargs), inventory)) is not None:
             return missing
@@ -255,7 +257,7 @@ def _missing(item: pytest.Item, needs: dict[str, Any], inventory: InventoryFile)
         return "the inventory names no tier to restore completely (backup.restore.whole_tiers)"
     if needs.get("storage_network") and inventory.model.ceph is None and not inventory.model.storages:
         return "the inventory has neither a ceph nor a storages block"
-    for block in ("ceph", "backup", "quorum_device", "replication", "services", "storages"):
+    for block in ("ceph", "backup", "quorum_device", "replication", "services", "standby", "storages"):
         if needs.get(block) and getattr(inventory.model, block) in (None, {}):
             return _no_block(block)
     if needs.get("storages") and not inventory.model.served:

@@ -44,6 +44,7 @@ def targets(inventory: InventoryFile, scope: str, roles: Sequence[str]) -> dict[
         "switch": switches(inventory),
         "served": list(inventory.model.served),
         "whole_tier": whole_tiers(inventory),
+        "standby_tier": inventory.model.standby.tiers if inventory.model.standby else [],
     }
     if scope == "all":
         others = [f"other-{number}" for number in range(1, len(nodes))]

@@ -337,6 +337,8 @@ class BackupSpec:
     """The number of the guest on this cluster that is the backup server; 0: a machine of its own."""
     extra_config: Mapping[str, str] = field(default_factory=dict)
     """Further keys in the VMs' backed-up configurations, such as ``hostpci0``."""
+    synced: tuple[GuestSpec, ...] = field(default=(), kw_only=True)
+    """Guests of another site, whose backups a sync job has brought."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -542,9 +544,7 @@ class SiteSpec:
             )
             for node in plain.get("nodes", ())
         )
-        plain["guests"] = tuple(
-            _build(GuestSpec, _tuples(guest, "tls", "texts", "settings")) for guest in plain.get("guests", ())
-        )
+        plain["guests"] = _guests(plain.get("guests", ()))
         plain["services"] = tuple(
             _build(ServiceSpec, _tuples(one, "members", "texts")) for one in plain.get("services", ())
         )
@@ -556,7 +556,8 @@ class SiteSpec:
         plain["storages"] = tuple(_build(StorageSpec, storage) for storage in plain.get("storages", ()))
         plain["replication"] = tuple(_build(ReplicationSpec, job) for job in plain.get("replication", ()))
         if plain.get("backup") is not None:
-            plain["backup"] = _build(BackupSpec, _tuples(plain["backup"], "token_lacks"))
+            synced = _guests(plain["backup"].get("synced", ()))
+            plain["backup"] = _build(BackupSpec, _tuples(plain["backup"], "token_lacks") | {"synced": synced})
         if plain.get("ceph") is not None:
             ceph = {} if plain["ceph"] is True else dict(plain["ceph"])
             pools = tuple(_build(PoolSpec, pool) for pool in ceph.get("pools", ()))
@@ -581,6 +582,10 @@ def _build(kind: type[_Spec], data: Mapping[str, Any]) -> _Spec:
     if missing := sorted(needed - set(data)):
         raise ValueError(f"{kind.__name__}: {', '.join(missing)} missing")
     return kind(**data)
+
+
+def _guests(guests: Sequence[Mapping[str, Any]]) -> tuple[GuestSpec, ...]:
+    return tuple(_build(GuestSpec, _tuples(guest, "tls", "texts", "settings")) for guest in guests)
 
 
 def _tuples(data: Mapping[str, Any], *keys: str) -> dict[str, Any]:

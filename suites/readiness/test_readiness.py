@@ -72,3 +72,10 @@ def test_backup_server_agrees(run):
 def test_services_are_ready(check, run):
     """Every service responds, and no node carries all its members or its majority."""
     run.check(check)
+
+
+@pytest.mark.readiness
+@pytest.mark.needs(standby=True)
+def test_standby_is_ready(standby_tier, run):
+    """The first site's backups arrive within their RPO, and the standby has all that their guests need."""
+    run.check_each(standby_tier.checks)

@@ -9,6 +9,7 @@ from typing import Any
 import stretched_site as stretched
 from whole_run import Place
 
+from tests import standby_site
 from tests.storage_sites import FAILS_OVER, ISCSI, NFS, REPLICATED, SAN, STORAGES, ZFS
 
 Played = tuple[dict[str, Any], dict[str, Any]]
@@ -122,6 +123,7 @@ SITES: dict[str, Played] = {
             whole_tiers={"gold": "5 min"},
         )
     ),
+    "standby": played(standby_site.BLOCKS, standby_site.PLAYED),
     "bonds": played(
         simulator={
             "bonds": {

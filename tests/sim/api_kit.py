@@ -32,6 +32,7 @@ class PlayedApi:
     """As ``PveApi``: each call is answered by the simulated node that its path names."""
 
     user = TOKEN
+    endpoints = ()
 
     def __init__(self, world: World) -> None:
         self.world = world

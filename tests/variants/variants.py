@@ -30,6 +30,7 @@ from stretched_site import (
 from warm_start import LIMIT
 from whole_run import ROOT, Outcome
 
+from tests import standby_site
 from tests.mutants.sites import MEMBERS, SERVICES
 from tests.storage_sites import FAILS_OVER, FIBRE, ISCSI, PLAIN_ZFS, REPLICATED, SAN, STORAGES
 
@@ -46,6 +47,7 @@ IN_TURN = "guests/test_each_guest.py::test_in_its_turn_after_others"
 RESTORE = "backup/test_restore.py::test_restored_beside_itself"
 LIVE = "backup/test_restore.py::test_live_restored_beside_itself"
 WHOLE_TIER = "backup/test_restore.py::test_whole_tier_restored"
+TAKEOVER = "backup/test_standby.py::test_tier_taken_over"
 SILENT = "storage/test_shared_storage.py::test_guests_outlast_a_silent_server"
 ONE_PATH, PORTAL, CONTROLLER, NO_STORAGE = (
     f"storage/test_shared_storage.py::test_{name}"
@@ -144,8 +146,11 @@ class Variant:
     @property
     def lacks(self) -> set[str]:
         """The tests that are about what this site has not."""
+        if "standby" in self.blocks:
+            return set(suite_tests()) - {TAKEOVER}
         count, device = len(self.blocks.get("nodes", "123")), self.blocks.get("quorum_device")
         absent = set() if self.simulator.get("pdus") else {"nodes/test_physical_power_cut.py"}
+        absent.add(TAKEOVER)
         if "feeds" not in self.blocks:
             absent |= set(STRETCHED_SUITES)
         if not self.blocks.get("replication", {}).get("manual_failover"):
@@ -403,6 +408,7 @@ VARIANTS: Sequence[Variant] = (
         quick="stretched/test_dr_procedure.py::test_dr_procedure",
         may=BOUND,
     ),
+    Variant("standby", standby_site.BLOCKS, standby_site.PLAYED, quick=TAKEOVER),
     Variant("backed-up", backed_up(), quick=RESTORE),
     Variant(
         "restored-completely-from-files",

@@ -21,6 +21,7 @@ from pytest_pveha.judge.measures.room_latency import *
 from pytest_pveha.judge.measures.services import *
 from pytest_pveha.judge.measures.shutdown_policy import *
 from pytest_pveha.judge.measures.slowness import *
+from pytest_pveha.judge.measures.standby import *
 from pytest_pveha.judge.measures.start_order import *
 from pytest_pveha.judge.measures.steps import *
 from pytest_pveha.judge.measures.storage import *

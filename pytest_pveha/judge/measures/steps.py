@@ -25,10 +25,8 @@ def judge_unconfirmed_steps(test: TestFacts, subject: str, params: Mapping[str, 
     steps = strings(params.get("steps"))
     if not steps:
         raise Inconclusive("the claim names no step")
-    done = [
-        step for step in steps if step in test.asks and step in test.answers and test.answers[step].answer == "done"
-    ]
-    durations = [f"{step} {between(*_taken(test, step))}" for step in done]
+    done = [step for step in steps if is_done(test, step)]
+    durations = [f"{step} {between(*taken(test, step))}" for step in done]
     missing = [step for step in steps if step not in done]
     count = counted(len(missing), len(missing))
     about = "; ".join([*(f"{step}: nobody said done" for step in missing), *durations])
@@ -47,7 +45,12 @@ def unconfirmed_steps(steps: Iterable[str]) -> Measure:
     return Measure(params={"steps": list(steps)})
 
 
-def _taken(test: TestFacts, step: str) -> tuple[int, int]:
+def is_done(test: TestFacts, step: str) -> bool:
+    """Return whether the step was asked for, and somebody confirmed it."""
+    return step in test.asks and step in test.answers and test.answers[step].answer == "done"
+
+
+def taken(test: TestFacts, step: str) -> tuple[int, int]:
     """Return the least and the greatest time (ns) from the request for the step to its confirmation."""
     asked, answer = test.asks[step], test.answers[step]
     return max(0, answer.low - asked), max(0, answer.high - asked)

@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.spec import GIB
-from pytest_pveha.sim.world.configs import DISK, config_of
+from pytest_pveha.sim.world.configs import DISK, config_of, new_uuid, with_new_mac
 from pytest_pveha.sim.world.model import Guest
 
 if TYPE_CHECKING:
@@ -124,6 +124,20 @@ class Pbs:
             config = config_of(world, guest) | (dict(self.spec.extra_config) if guest.kind == "vm" else {})
             for number in range(KEPT):
                 self.add(guest, config, newest - number * DAY + place * 60, number)
+        for spec in self.spec.synced:
+            guest = Guest(spec.vmid, spec.name, spec.kind, spec, spec.node)
+            config = self._of_another_site(guest)
+            for number in range(KEPT):
+                self.add(guest, config, newest - number * DAY - 30, number)
+
+    def _of_another_site(self, guest: Guest) -> dict[str, str]:
+        """Return its configuration, without the marks that a guest of this site with the same number has."""
+        world = self._world
+        config = config_of(world, guest)
+        config["net0"] = with_new_mac(world, config["net0"])
+        if guest.kind == "vm":
+            config |= {"smbios1": f"uuid={new_uuid(world)}", "meta": f"ctime={world.spec.epoch_utc - 400 * DAY}"}
+        return config
 
     def add(
         self, guest: Guest, config: dict[str, str], time: int, newer: int = 0, verification: str | None = "ok"

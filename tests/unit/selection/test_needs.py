@@ -18,6 +18,7 @@ def inventory(nodes: int, algorithm: str | None) -> InventoryFile:
         nodes=dict.fromkeys(range(nodes)),
         quorum_device=device,
         simulator=None,
+        standby=None,
         ha_guests=("vm:101",),
         cluster=SimpleNamespace(proxmox=True),
     )
@@ -49,7 +50,8 @@ def test_a_loss_that_quorum_outlives(nodes: int, algorithm: str | None) -> None:
 
 def test_one_guest_is_no_two() -> None:
     """What is about two guests says nothing against a site that has one."""
-    model = SimpleNamespace(cluster=SimpleNamespace(proxmox=True), ha_guests=["vm:101"], simulator=None, ceph=None)
+    proxmox = SimpleNamespace(proxmox=True)
+    model = SimpleNamespace(cluster=proxmox, ha_guests=["vm:101"], simulator=None, ceph=None, standby=None)
     site: Any = SimpleNamespace(model=model, tested=model.ha_guests)
     assert not_applicable(item(guests=2), site) == "it needs 2 HA guests, the inventory has 1"
     assert not_applicable(item(guests=1), site) is None
@@ -58,7 +60,9 @@ def test_one_guest_is_no_two() -> None:
 def networked(networks: dict[str, Any]) -> InventoryFile:
     """A real site with these networks."""
     proxmox = SimpleNamespace(proxmox=True)
-    model = SimpleNamespace(cluster=proxmox, simulator=None, networks=networks, ceph=None, quorum_device=None)
+    model = SimpleNamespace(
+        cluster=proxmox, simulator=None, networks=networks, ceph=None, quorum_device=None, standby=None
+    )
     return cast("InventoryFile", SimpleNamespace(model=model, simulated=False))
 
 

@@ -1,0 +1,215 @@
+"""Checks of a standby for one tier: its backups arrive, and its guests could all run here at once."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import pairwise
+
+from pytest_pveha.failover.memory import free_memory, never_placed, unplaced
+from pytest_pveha.handles.backups import Backup
+from pytest_pveha.handles.guest_devices import hardware
+from pytest_pveha.handles.isolation import configured_memory, new_volumes
+from pytest_pveha.handles.site import Site
+from pytest_pveha.handles.storages import LVM
+from pytest_pveha.inventory.standby import SCENARIO
+from pytest_pveha.inventory.workload import Objectives
+from pytest_pveha.observe.answer import Answer, unless, wrong, yes
+from pytest_pveha.observe.copies import can_respond
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.standby import LACKING, Takeover
+from pytest_pveha.readiness.check import Check
+from pytest_pveha.terms.counts import counted
+from pytest_pveha.terms.finding import Finding, define
+from pytest_pveha.terms.guest_id import GuestId
+
+WEEK = 7 * 86400.0
+
+SYNC_STOPPED = define(
+    "standby-sync-stopped",
+    "the sync to storage {subject} has stopped: its newest backup is {age:duration} old, and the RPO is {rpo:duration}",
+    "Read the log of the sync job on the standby's backup server. If that job works, the first site makes no backups",
+)
+TOO_OLD = define(
+    "standby-backup-old",
+    "the newest usable backup of {subject} on the standby is {age:duration} old, and its RPO is {rpo:duration}",
+    "Check that the first site backs it up, and that the sync job's filter includes it. If it was retired, remove it "
+    "from `standby.guests`",
+)
+STOPPED = define(
+    "standby-backups-stopped",
+    "the backups of {subject} seem to have stopped: the newest is {age:duration} old",
+    "Check its backup job at the first site, and the sync job, before it misses its RPO",
+    "warning",
+)
+GAP = define(
+    "standby-backup-gap",
+    "in the last week, two backups of {subject} were {gap:duration} apart, and its RPO is {rpo:duration}",
+    "Look for a backup or sync that failed then. If a prune job has made the gap, nothing is wrong",
+    "warning",
+)
+DAMAGED = define(
+    "standby-backup-damaged",
+    "the newest backup of {subject} failed its verification, so an older one counts",
+    "Check the disks of both backup servers, and make a new backup of {subject}",
+    "warning",
+)
+UNLISTED = define(
+    "standby-guests-unlisted",
+    "backups of {guests} arrive on the standby, and no drill takes them over",
+    "Add them to `standby.guests`, or to `standby.left_out`",
+    "warning",
+)
+BOOT_UNSEEN = define(
+    "standby-boot-unseen",
+    "{subject} has no QEMU guest agent, so a drill only sees its process start",
+    "Install the agent in it at the first site, and switch it on in the VM's options",
+    "warning",
+)
+NO_MEMORY = define(
+    "standby-too-little-memory",
+    "the standby has too little memory to run tier {subject} at once",
+    "Add memory, or take over fewer guests. The standby's own guests count as long as they run",
+)
+TIGHT = define(
+    "standby-memory-tight",
+    "tier {subject} fits into the standby's memory only if its guests don't use all of theirs",
+    "Add memory, or decide in the runbook which guests get less",
+    "warning",
+)
+NO_SPACE = define(
+    "standby-too-little-space",
+    "storage {storage} has too little space for all guests of tier {subject}",
+    "Add space, or name a larger storage in `backup.restore.storage`",
+)
+_THIN = (
+    "Add space. If you know that the guests' data fits, lower this finding to a warning: `pveha explain "
+    "standby-too-little-space` prints the lines"
+)
+
+
+def checks_of(site: Site, objectives: Objectives, tier: str) -> list[Check]:
+    """Return the checks of that tier. They share one look at the site, which the first of them takes."""
+    asked = _Tier(Takeover(site), objectives, tier)
+    return [
+        Check.of(TOO_OLD, "Backups arrive", f"The backups of tier {tier} arrive within its RPO", asked.arrives),
+        Check.of(LACKING, "Guests can start", f"The standby can restore and start tier {tier}", asked.can_start),
+        Check.of(NO_MEMORY, "Standby's memory", f"The standby has the memory for tier {tier}", asked.has_memory),
+        Check.of(NO_SPACE, "Standby's space", f"The standby has the disk space for tier {tier}", asked.has_space),
+    ]
+
+
+class _Tier:
+    def __init__(self, takeover: Takeover, objectives: Objectives, name: str) -> None:
+        self._takeover = takeover
+        self._name = name
+        self._sids = takeover.block.of_tier(name)
+        promised = objectives.tier(name, SCENARIO)
+        self._rpo = promised.rpo
+        self._due = [tier for tier in takeover.block.tiers if objectives.tier(tier, SCENARIO).rto <= promised.rto]
+        """The tiers that must run by the end of this one's RTO."""
+
+    # --- the backups
+
+    def arrives(self, _: Observer) -> Answer:
+        takeover, found = self._takeover, list[Finding]()
+        for storage in dict.fromkeys(map(takeover.source, self._sids)):
+            there = [sid for sid in takeover.block.guests if takeover.source(sid) == storage]
+            saved = [takeover.saved(sid) for sid in there]
+            ages = [takeover.age(backup) for one in saved for backup in (*one.damaged, *one.usable)]
+            if len(there) > 1 and ages and min(ages) > self._rpo:
+                found.append(SYNC_STOPPED(storage.name, age=round(min(ages)), rpo=self._rpo))
+            else:
+                found += [finding for sid in self._sids if sid in there for finding in self._of_backups(sid)]
+            found += self._unlisted(takeover.site.storages.backups_on(storage, takeover.readers(storage), ()))
+        return unless(found, yes(f"{counted(len(self._sids), 'guest')}, each with a recent backup"))
+
+    def _of_backups(self, sid: str) -> Iterator[Finding]:
+        saved = self._takeover.saved(sid)
+        if not saved.usable:
+            yield from filter(None, [saved.obstacle])
+            return
+        if saved.damaged:
+            yield DAMAGED(sid, saved.damaged[0].volume)
+        ages = [self._takeover.age(backup) for backup in saved.usable]
+        widest = max((older - newer for newer, older in pairwise(ages) if newer < WEEK), default=0.0)
+        if ages[0] > self._rpo:
+            yield TOO_OLD(sid, age=round(ages[0]), rpo=self._rpo)
+        elif widest and ages[0] > 2 * widest:
+            yield STOPPED(sid, age=round(ages[0]))
+        if widest > self._rpo:
+            yield GAP(sid, gap=round(widest), rpo=self._rpo)
+
+    def _unlisted(self, backups: Sequence[Backup]) -> list[Finding]:
+        takeover = self._takeover
+        known = {*takeover.block.guests, *takeover.block.left_out, *takeover.site.cluster.guests()}
+        new = {backup.sid for backup in backups if takeover.age(backup) < WEEK} - known
+        return [UNLISTED(guests=sorted(new))] if new else []
+
+    def can_start(self, _: Observer) -> Answer:
+        found = []
+        for sid in self._sids:
+            if obstacle := self._takeover.obstacle(sid):
+                found.append(obstacle)
+            elif not can_respond(sid, self._takeover.saved(sid).contents.settings):
+                found.append(BOOT_UNSEEN(sid))
+        return unless(found, yes("the standby can read each backup, and has each guest's bridges and CPU type"))
+
+    # --- room for all at once
+
+    def _places(self) -> dict[str, list[str]]:
+        """Return the nodes for each guest that is due. One that can't start at all is a finding of another check."""
+        takeover = self._takeover
+        sids = [sid for tier in self._due for sid in takeover.block.of_tier(tier)]
+        return {sid: takeover.nodes_for(sid) for sid in sids if not takeover.obstacle(sid)}
+
+    def _figures(self, needed: Mapping[str, int], free: int) -> str:
+        return f"the guests of {' and '.join(self._due)} need {_gib(sum(needed.values()))}, and {_gib(free)} are free"
+
+    def has_memory(self, _: Observer) -> Answer:
+        places = self._places()
+        usable = {node for nodes in places.values() for node in nodes}
+        memory = {node: figures for node, figures in self._takeover.site.memory().items() if node in usable}
+        settings = {sid: self._takeover.saved(sid).contents.settings for sid in places}
+        configured = {sid: configured_memory(settings[sid]) for sid in places}
+        # a container's memory is only a limit
+        least = {sid: hardware(settings[sid]).balloon or configured[sid] for sid in places if GuestId.of(sid).is_vm}
+        unused = {node: total - used for node, (total, used) in memory.items()}
+        figures = self._figures(configured, sum(unused.values()))
+        found = []
+        if over := never_placed(least, unused, places):
+            found.append(NO_MEMORY(self._name, f"{figures}; no node has room for {', '.join(one.sid for one in over)}"))
+        elif unplaced(configured, free_memory(memory), places):
+            found.append(TIGHT(self._name, figures))
+        return unless(found, yes(figures))
+
+    def has_space(self, _: Observer) -> Answer:
+        takeover, places = self._takeover, self._places()
+        storage = takeover.storage(takeover.terms.storage)
+        handle = takeover.site.storages.backups(storage.name)
+        nodes = sorted({node for some in places.values() for node in some})
+        rooms = {node: handle.room(storage.name, node) for node in (nodes[:1] if storage.shared else nodes)}
+        free = {node: room.total - room.used for node, room in rooms.items() if room.active}
+        allowed = None if storage.shared else places
+        needed = {sid: self._size(sid, whole_volumes=storage.type == LVM) for sid in places}
+        figures = self._figures(needed, sum(free.values()))
+        if not unplaced(needed, free, allowed):
+            return yes(figures)
+        # ZFS reserves a VM's whole disk unless the storage is sparse (pve-storage 9.1.7, ZFSPoolPlugin.pm)
+        reserves_disks = storage.replicable and handle.storage().get("sparse", "0") == "0"
+        reserved = {sid: size for sid, size in needed.items() if reserves_disks and GuestId.of(sid).is_vm}
+        if never_placed(needed if storage.type == LVM else reserved, free, allowed):
+            return wrong(NO_SPACE(self._name, figures, storage=storage.name))
+        headline = f"tier {self._name} fits on storage {storage.name} only if thin provisioning saves enough"
+        return wrong(NO_SPACE.unknown(headline, self._name, figures).advising(_THIN))
+
+    def _size(self, sid: str, *, whole_volumes: bool) -> int:
+        """Return the most bytes that the guest's restore takes. On a thin storage, a container takes only its data."""
+        saved = self._takeover.saved(sid)
+        backup = saved.usable[0]
+        if GuestId.of(sid).is_container and not (whole_volumes or backup.is_file):
+            return backup.size
+        return max(backup.size, sum(new_volumes(saved.contents.settings, saved.contents.saved)))
+
+
+def _gib(size: int) -> str:
+    return f"{size / 2**30:.1f} GiB"
