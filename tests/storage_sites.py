@@ -37,5 +37,19 @@ def replicated(*guests: str) -> dict[str, Any]:
 
 ZFS = replicated("vm:101", "vm:103", "vm:105")
 """Canaries among them: what a failover to a replica loses is seen by what was written."""
+PRACTISED: dict[str, Any] = {
+    "replication": {"manual_failover": True},
+    "objectives": REPLICATED["objectives"] | {"scenarios": {"dr_procedure": {"gold": {"rto": "20 min"}}}},
+    "test_guests": {"ids": [9100, 9139]},
+    "production": "spare",
+    "guests": [{"id": "vm:101", "tier": "gold", "preferred_node": "pve1"}],
+}
+"""People move replicated guests, and practise that with test guests."""
+PLAYED_PRACTISED: dict[str, Any] = {
+    "storages": {"local-zfs": {"type": "zfs"}},
+    "guests": [{"id": "vm:101", "storage": "local-zfs"}],
+    "replication": [{"guest": "vm:101", "target": node} for node in ("pve2", "pve3")],
+    "operator": {},
+}
 PLAIN_ZFS = replicated("vm:102", "vm:104", "vm:106")
 """No canary among them: tests that are no failover to a replica promise that nothing written is lost."""

@@ -8,7 +8,7 @@ from pytest_pveha.record.kinds import Note
 
 
 def request(observer: Observer, sid: str, state: str) -> None:
-    """Ask HA to set the service to ``started``, ``stopped`` or ``disabled``."""
+    """Ask HA to set the service to ``started``, ``stopped``, ``disabled`` or ``ignored``."""
     observer.requested.add(sid)
     Note(f"HA is asked to have {sid} {state}", requested=[sid]).write_to(observer.write)
     observer.site.cluster.request(sid, state, observer.site.clock.deadline(READ))

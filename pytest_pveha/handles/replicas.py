@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
+from shlex import join
 from types import MappingProxyType
 
 from pytest_pveha.clock import SECOND, Instant
@@ -11,6 +12,14 @@ from pytest_pveha.handles.guest import Guest, Guests
 from pytest_pveha.handles.node import ClockOffset
 from pytest_pveha.handles.replication import ReplicaSnapshot, Status
 from pytest_pveha.terms.guest_id import GuestId
+
+
+def start_by_hand(sid: str, home: str, target: str) -> str:
+    """Return the line to type on the target. It starts nothing if the guest has left its home since."""
+    guest = GuestId.of(sid)
+    tool, folder = ("qm", "qemu-server") if guest.is_vm else ("pct", "lxc")
+    old, new = (f"/etc/pve/nodes/{node}/{folder}/" for node in (home, target))
+    return f"{join(['mv', f'{old}{guest.number}.conf', new])} && {tool} start {guest.number}"
 
 
 @dataclass(frozen=True, slots=True)

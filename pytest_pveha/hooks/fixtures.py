@@ -32,6 +32,7 @@ from pytest_pveha.scenario.node_bmc import NodeBmc
 from pytest_pveha.scenario.objectives import Objectives
 from pytest_pveha.scenario.operator import Operator, Procedure, Step
 from pytest_pveha.scenario.policies import Policy, policy_of
+from pytest_pveha.scenario.practice import Practice
 from pytest_pveha.scenario.roles import LED, cast_side, is_single, leaders, place_of
 from pytest_pveha.scenario.ruled_out import skip_for
 from pytest_pveha.scenario.scenario import Scenario
@@ -377,6 +378,13 @@ def procedure(pytestconfig: pytest.Config) -> Procedure:
         for returning in (False, True)
     )
     return Procedure(model.organisation.runbook.name, there, back)
+
+
+@pytest.fixture
+def practice(pytestconfig: pytest.Config, victim: Node, lost: Guests) -> Practice:
+    """The replicated test guests of ``victim``, and the steps by which people start them elsewhere."""
+    run = open_run(pytestconfig)
+    return Practice(run.observer, run.declared, victim, lost)
 
 
 # --- the scenario ---------------------------------------------------------------------------------------------------

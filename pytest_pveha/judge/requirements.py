@@ -197,7 +197,8 @@ REQUIREMENTS: Final = (
     Requirement(
         "shared-storage",
         "Guests survive a storage outage, the loss of a path or controller, or a failover to a replica",
-        ("storage/test_shared_storage.py", "storage/test_replication_failover.py"),
+        ("storage/test_shared_storage.py", "storage/test_replication_failover.py", "storage/test_replica_by_hand.py"),
+        added=("storage/test_replica_by_hand.py",),
         not_about=(FENCING, *_GUESTS_OWN),
     ),
     Requirement(

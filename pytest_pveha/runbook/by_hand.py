@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from shlex import join
 
 from pytest_pveha.failover.obstacles import obstacles
+from pytest_pveha.handles.replicas import start_by_hand
 from pytest_pveha.observe.cluster_state import ClusterState
-from pytest_pveha.terms.guest_id import GuestId
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,11 +22,8 @@ class Move:
 
     @property
     def command(self) -> str:
-        """The line to type on the target. It starts nothing if the guest has left its home since."""
-        guest = GuestId.of(self.sid)
-        tool, folder = ("qm", "qemu-server") if guest.is_vm else ("pct", "lxc")
-        old, new = (f"/etc/pve/nodes/{node}/{folder}/" for node in (self.home, self.target))
-        return f"{join(['mv', f'{old}{guest.number}.conf', new])} && {tool} start {guest.number}"
+        """The line to type on the target."""
+        return start_by_hand(self.sid, self.home, self.target)
 
 
 def moves(state: ClusterState, home: str) -> Iterator[Move]:

@@ -23,11 +23,12 @@ from pytest_pveha.selection.targets import (
     switches,
     whole_tiers,
 )
+from pytest_pveha.terms.production import never_crashes
 
 WORDS = (
     "any_bmc", "backup", "bmcs", "ceph", "even", "feeds", "guests", "links", "live_restore", "losses", "mains",
-    "manual_failover", "nodes", "pbs", "proxmox", "quorum_device", "replication", "restore", "rooms", "san",
-    "second_link", "services", "standby", "storage_failover", "storage_network", "storages", "switch_hand",
+    "manual_failover", "nodes", "pbs", "practice", "proxmox", "quorum_device", "replication", "restore", "rooms",
+    "san", "second_link", "services", "standby", "storage_failover", "storage_network", "storages", "switch_hand",
     "switches", "target", "tiebreaker", "tiebreaker_node", "whole_tiers",
 )  # fmt: skip
 """The arguments of the marker ``needs``."""
@@ -230,10 +231,12 @@ def _missing(item: pytest.Item, needs: dict[str, Any], inventory: InventoryFile)
         return "the simulated site has no storage of type san"
     if needs.get("feeds") and not feeds(inventory):
         return "the inventory names no power feed on which a part of the nodes hangs alone"
-    if needs.get("manual_failover") and not (
+    if (needs.get("manual_failover") or needs.get("practice")) and not (
         inventory.model.replication is not None and inventory.model.replication.manual_failover
     ):
         return "the inventory has no replication with manual_failover"
+    if needs.get("practice") and (why := _no_practice(inventory)):
+        return why
     if needs.get("even") and len(inventory.model.nodes) % 2:
         return f"it needs an even number of nodes, the inventory has {len(inventory.model.nodes)}"
     if (rooms := needs.get("rooms")) is not None and (count := room_count(inventory)) != rooms:
@@ -262,6 +265,15 @@ def _missing(item: pytest.Item, needs: dict[str, Any], inventory: InventoryFile)
             return _no_block(block)
     if needs.get("storages") and not inventory.model.served:
         return "the inventory's storages only have a command for their health"
+    return None
+
+
+def _no_practice(inventory: InventoryFile) -> str | None:
+    """Return why people don't practise a failover with test guests; None if they do."""
+    if not never_crashes(inventory.production):
+        return "it practises with test guests, and the run doesn't spare production"
+    if sum(node.operator for node in controls(inventory.model).values()) < 2:  # one of them may be the victim
+        return "it calls an operator, and fewer than two nodes of the inventory have one"
     return None
 
 

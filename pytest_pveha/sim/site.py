@@ -428,8 +428,9 @@ class SimulatedSite(Scheduled):
 
     def _shell(self, node: str, line: str) -> None:
         """Begin a line that was typed on the node, without waiting for its end."""
-        for _ in run_program(self.world, self.world.nodes[node], shlex.split(line)):
-            return
+        for command in line.split(" && "):
+            for _ in run_program(self.world, self.world.nodes[node], shlex.split(command)):
+                return
 
     def plugged(self, plugged: bool) -> None:
         self._unplugged = not plugged

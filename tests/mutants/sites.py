@@ -10,7 +10,7 @@ import stretched_site as stretched
 from whole_run import Place
 
 from tests import standby_site
-from tests.storage_sites import FAILS_OVER, ISCSI, NFS, REPLICATED, SAN, STORAGES, ZFS
+from tests.storage_sites import FAILS_OVER, ISCSI, NFS, PLAYED_PRACTISED, PRACTISED, REPLICATED, SAN, STORAGES, ZFS
 
 Played = tuple[dict[str, Any], dict[str, Any]]
 """What a site has that differs from the default inventory: whole blocks, and keys of the block ``simulator``."""
@@ -195,6 +195,7 @@ SITES: dict[str, Played] = {
     "iscsi": played(STORAGES, ISCSI),
     "san": played(FAILS_OVER, SAN),
     "replicas": played(REPLICATED, ZFS),
+    "practised": played(PRACTISED, PLAYED_PRACTISED),
     "two rooms": played(stretched.BLOCKS, stretched.PLAYED),
     "two rooms by hand": played(stretched.BY_HAND, stretched.PLAYED_BY_HAND),
     "two rooms and a node": played(stretched.WITH_A_NODE, stretched.PLAYED_WITH_A_NODE),

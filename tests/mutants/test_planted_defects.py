@@ -207,7 +207,9 @@ def assert_left_whole(outcome: Outcome, here: Place, spoilt: str = "") -> None:
     left = next(line.data for line in lines if line.kind == "snapshot" and line.data["as"] == "left")
     assert re.fullmatch(spoilt, "; ".join(left["differences"])), left["differences"]
     restored = [event["vmid"] for event in outcome.truth if event["kind"] == "restore_begins"]
-    assert restored == [event["vmid"] for event in outcome.truth if event["kind"] == "guest_destroyed"]
+    created = [event["vmid"] for event in outcome.truth if event["kind"] == "guest_created"]
+    destroyed = [event["vmid"] for event in outcome.truth if event["kind"] == "guest_destroyed"]
+    assert sorted([*restored, *created]) == sorted(destroyed)
 
 
 def test_every_defect_says_what_it_looks_like() -> None:

@@ -149,7 +149,10 @@ def test_a_ring_that_takes_its_time_is_found_by_a_cut_alone(here: whole_run.Plac
 
 @pytest.mark.night
 @pytest.mark.usefixtures("in_process")
-@pytest.mark.parametrize("variant", [pytest.param(each, id=each.name) for each in VARIANTS])
+@pytest.mark.parametrize("variant", [each for each in VARIANTS if "production" not in each.blocks], ids=str)
 def test_every_test_is_green_on(variant: Variant, here: whole_run.Place) -> None:
-    """The whole table, a row in each run: none of its tests finds what an earlier one left behind, either."""
+    """The whole table, a row in each run: none of its tests finds what an earlier one left behind, either.
+
+    A site that spares production doesn't play all tests. tests/generated has the nights of such sites.
+    """
     assert_green(here, variant, EVERY)

@@ -32,7 +32,17 @@ from whole_run import ROOT, Outcome
 
 from tests import standby_site
 from tests.mutants.sites import MEMBERS, SERVICES
-from tests.storage_sites import FAILS_OVER, FIBRE, ISCSI, PLAIN_ZFS, REPLICATED, SAN, STORAGES
+from tests.storage_sites import (
+    FAILS_OVER,
+    FIBRE,
+    ISCSI,
+    PLAIN_ZFS,
+    PLAYED_PRACTISED,
+    PRACTISED,
+    REPLICATED,
+    SAN,
+    STORAGES,
+)
 
 SUITES = ROOT / "suites"
 EVERY = ""
@@ -48,6 +58,7 @@ RESTORE = "backup/test_restore.py::test_restored_beside_itself"
 LIVE = "backup/test_restore.py::test_live_restored_beside_itself"
 WHOLE_TIER = "backup/test_restore.py::test_whole_tier_restored"
 TAKEOVER = "backup/test_standby.py::test_tier_taken_over"
+PRACTICE = "storage/test_replica_by_hand.py::test_dr_practice"
 SILENT = "storage/test_shared_storage.py::test_guests_outlast_a_silent_server"
 ONE_PATH, PORTAL, CONTROLLER, NO_STORAGE = (
     f"storage/test_shared_storage.py::test_{name}"
@@ -151,6 +162,8 @@ class Variant:
         count, device = len(self.blocks.get("nodes", "123")), self.blocks.get("quorum_device")
         absent = set() if self.simulator.get("pdus") else {"nodes/test_physical_power_cut.py"}
         absent.add(TAKEOVER)
+        if "production" not in self.blocks:
+            absent.add(PRACTICE)
         if "feeds" not in self.blocks:
             absent |= set(STRETCHED_SUITES)
         if not self.blocks.get("replication", {}).get("manual_failover"):
@@ -461,6 +474,7 @@ VARIANTS: Sequence[Variant] = (
         {"guests": [{"id": "vm:103", "answer_seconds": 1.5}]},
         quick=f"{ROLLING}::test_rolling_reboot",
     ),
+    Variant("practised-by-hand", PRACTISED, PLAYED_PRACTISED, quick=PRACTICE),
     Variant("replicated", REPLICATED, PLAIN_ZFS, quick=f"{FAILOVER}[other-1]"),
 )  # fmt: skip
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pytest_pveha.sim.defects.definition import defect
+from pytest_pveha.sim.defects.definition import Catch, defect
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
@@ -72,6 +72,15 @@ def operator_vanishes(site: Site) -> None:
     naming=("pve3", "pve4", "vm:101", "pve1"),
     site="two rooms by hand",
     long=True,
+    also=[
+        Catch(
+            "suites/storage/test_replica_by_hand.py::test_dr_practice[other-1]",
+            "rejected",
+            finds="not-started-by-hand",
+            site="practised",
+            long=True,
+        ),
+    ],
 )
 def operator_skips_a_step(site: Site) -> None:
     site.replace("operator_types", lambda types, line: False)

@@ -19,6 +19,7 @@ from pytest_pveha.sim.world.model import Entry
 
 _USRMERGE = re.compile(r"^/(?=s?bin/)")
 """Links to the folders below /usr (Debian, "usrmerge")."""
+_GUESTS_FILE = re.compile(r"/etc/pve/nodes/(?P<node>[^/]+)/(?P<folder>qemu-server|lxc)/(?P<vmid>\d+)\.conf")
 _SPECIAL = re.compile(r"\\?[+?|(){}]")
 _CLASSES = {"space": r"\s", "blank": r" \t", "digit": r"\d", "alpha": "a-zA-Z", "alnum": "a-zA-Z0-9"}
 
@@ -146,11 +147,24 @@ def _mv(call: Invocation) -> Result:
     if len(paths) != 2:
         return Result(1, err="mv: missing file operand\n")
     old, new = paths
+    if _moves_a_guest(call.facts, old, new):
+        return Result()
     if not _exists(call.facts, old):
         return Result(1, err=f"mv: cannot stat '{old}': {NO_SUCH}\n")
     return _each(
         [old], lambda path: _files(call.facts).rename(path, new), f"mv: cannot move '{{path}}' to '{new}': {{why}}"
     )
+
+
+def _moves_a_guest(facts: Facts, old: str, new: str) -> bool:
+    """Give the guest to another node if these paths say so (pve-docs 9.2, pmxcfs.adoc, "Recovery")."""
+    world, named = facts.world, _GUESTS_FILE.fullmatch(old)
+    guest = world.guests.get(int(named["vmid"])) if named else None
+    if named is None or guest is None or guest.config_node != named["node"] or not world.quorate(facts.node):
+        return False
+    target = next((node for node in world.nodes if new == f"/etc/pve/nodes/{node}/{named['folder']}/"), None)
+    guest.config_node = target or guest.config_node
+    return target is not None
 
 
 @command("touch")
