@@ -25,16 +25,17 @@ from pytest_pveha.terms.completeness import (
     Completeness,
     Requirement,
 )
+from pytest_pveha.terms.finding import Finding
 
 UNPROVEN: Final = (
     "No drill proves DNS, routing, VLANs or the way back, because the copies had no network. They ran one at a time, "
-    "and only a guest with a command in the inventory was checked inside."
+    "each tier was timed alone, and only a guest with a command in the inventory was checked inside."
 )
 TITLE: Final = "Guests that the standby takes over"
 COLUMNS: Final = {"Guest": 22, "Result": 15, "Age of its backup (RPO)": 22, "Back after (RTO)": 22, "Date and run": 19}
 
-_BOOT_UNSEEN: Final = "standby-boot-unseen"
-"""The code of the warning about a VM without an agent."""
+_PARTLY_SHOWN: Final = ("standby-boot-unseen", "standby-disk-left-out", "standby-guest-tied")
+"""The warnings about a guest of which a drill can show only a part."""
 
 
 def drill(tier: str) -> str:
@@ -73,8 +74,9 @@ def _guest(site: Situation, sid: str, name: str, tier: str) -> Need:
         return Need(required(MISSING, f"Its last drill no longer counts. {stale}"), QUICK)
     if any(claim and claim["verdict"] != "accepted" for claim in claims):
         return Need(required(UNPROVABLE, "It missed an objective, and the inventory makes that only a warning."))
-    if any((one["code"], one["subject"]) == (_BOOT_UNSEEN, sid) for one in result.test["findings"]):
-        return Need(required(UNPROVABLE, "It has no QEMU guest agent, so the drill only saw its process start."))
+    for finding in map(Finding.from_json, result.test["findings"]):
+        if finding.subject == sid and finding.code in _PARTLY_SHOWN:
+            return Need(required(UNPROVABLE, explained(finding)))
     return Need(required(PROVEN), since=result.run)
 
 
@@ -103,14 +105,15 @@ def attestation(site: Situation, needs: Sequence[Need], until: date | None) -> s
 
 def as_json(site: Situation) -> dict[str, Any]:
     """Return the object ``standby`` of acceptance.json."""
-    standby, rows = site.inventory.model.standby, []
+    standby = site.inventory.model.standby
     assert standby is not None
+    listed = []
     for sid, guest in standby.guests.items():
         result = _newest(site, guest.tier)
         claims = {"rpo": _claim(result, "backup_age", sid), "rto": _claim(result, "takeover_time", sid)}
-        stamp = result.run.stamp() if result else {"run": None, "at": None}
-        rows.append({"guest": sid, "tier": guest.tier, **claims, **stamp})
-    return {"first_site": standby.first_site, "guests": rows, "unproven": UNPROVEN}
+        stamp: Mapping[str, Any] = result.run.stamp() if result else {"run": None, "at": None}
+        listed.append({"guest": sid, "tier": guest.tier, **claims, **stamp})
+    return {"first_site": standby.first_site, "guests": listed, "unproven": UNPROVEN}
 
 
 def rows(record: Mapping[str, Any]) -> Iterator[list[str]]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -29,6 +30,7 @@ class _Found:
 
     newest: Backup
     name: str
+    is_template: bool = False
 
 
 def propose_standby(source: Source, draft: Draft, person: Person | None) -> bool:
@@ -36,36 +38,54 @@ def propose_standby(source: Source, draft: Draft, person: Person | None) -> bool
 
     A new cluster may also see the backups of the one that it replaces. So without a person, only a single node counts.
     """
-    found = _elsewhere(source, draft)
-    if not found:
+    stored = _elsewhere(source, draft)
+    if not stored:
         return False
-    storages = " and ".join(sorted({one.newest.storage for one in found.values()}))
-    seen = f"Storage {storages} has backups of {counted(len(found), 'guest')} that this cluster doesn't have."
+    guests = counted(len({sid for there in stored.values() for sid in there}), "guest")
+    seen = f"Storage {' and '.join(stored)} has backups of {guests} that this cluster doesn't have."
     if person is None and len(draft.get("nodes")) > 1:
         draft.note("standby", line=f"{seen} If it is their standby, run `pveha init` with questions.")
         return False
     if person is not None and not person.confirm(f"{seen} Is this inventory for taking them over as a standby?"):
         return False
     _drop_ha(draft)
-    _put_standby(source, draft, found)
+    others = _other_copies(stored, person)
+    found = {sid: one for storage in stored if storage not in others for sid, one in stored[storage].items()}
+    _put_standby(source, draft, dict(sorted(found.items(), key=lambda pair: GuestId.of(pair[0]).vmid)), others)
     if person is not None and (name := person.ask("What do you call the site on which they run?")):
         draft.put("standby", "first_site", value=name)
     return True
 
 
-def _elsewhere(source: Source, draft: Draft) -> dict[str, _Found]:
-    """Return each such guest with its newest backup on any storage."""
-    nodes, found = list(draft.get("nodes")), dict[str, _Found]()
+def _elsewhere(source: Source, draft: Draft) -> dict[str, dict[str, _Found]]:
+    """Return each storage that has backups of such guests, with these guests. Templates alone don't count."""
+    nodes, stored = list(draft.get("nodes")), dict[str, dict[str, _Found]]()
     for storage in (one for one in source.storages.values() if one.takes_backups):
         with suppress(SiteError):  # a storage that is offline must not hide the others
             newest = {one.sid: one for one in reversed(Storages(source.api).backups_on(storage, nodes, ()))}
             if not _is_fed_from_elsewhere(source, storage, [one for one in newest.values() if _is_new(source, one)]):
                 continue
-            for sid, backup in newest.items():
-                guest = _guest(source, backup, next(filter(storage.on, nodes)))
-                if guest and (sid not in found or found[sid].newest.taken < backup.taken):
-                    found[sid] = guest
-    return dict(sorted(found.items(), key=lambda pair: GuestId.of(pair[0]).vmid))
+            node = next(filter(storage.on, nodes))
+            found = {sid: guest for sid, backup in newest.items() if (guest := _guest(source, backup, node))}
+            if not all(guest.is_template for guest in found.values()):
+                stored[storage.name] = found
+    return stored
+
+
+def _other_copies(stored: dict[str, dict[str, _Found]], person: Person | None) -> list[str]:
+    """Return the storages that don't count, because the standby's own has backups of the same guests.
+
+    One of them may be the first site's server, which would hide a dead sync. A copy is never ahead of that.
+    """
+    copies = Counter(sid for there in stored.values() for sid in there)
+    rivals = [name for name, there in stored.items() if any(copies[sid] > 1 for sid in there)]
+    if not rivals:
+        return []
+    own = min(rivals, key=lambda name: max(one.newest.taken for one in stored[name].values()))
+    question = f"{' and '.join(rivals)} have backups of the same guests. Which storage outlives the first site?"
+    if person is not None and (answer := person.ask(question, own)) in rivals:
+        own = answer
+    return [name for name in rivals if name != own]
 
 
 def _is_new(source: Source, backup: Backup) -> bool:
@@ -89,9 +109,9 @@ def _guest(source: Source, backup: Backup, node: str) -> _Found | None:
         return _Found(backup, "") if _is_new(source, backup) else None
     if row := source.cluster.guests(source.deadline()).get(backup.sid):
         own = RestoredGuests(source.api).settings(backup.sid, row.node, source.deadline())
-        if not contents.is_of_another(own or {}):
+        if not contents.is_of_another_site(own or {}):
             return None
-    return _Found(backup, contents.settings.get("name") or contents.settings.get("hostname", ""))
+    return _Found(backup, contents.settings.get("name") or contents.settings.get("hostname", ""), contents.is_template)
 
 
 def _drop_ha(draft: Draft) -> None:
@@ -105,16 +125,18 @@ def _drop_ha(draft: Draft) -> None:
             del marks[where]
 
 
-def _put_standby(source: Source, draft: Draft, found: dict[str, _Found]) -> None:
+def _put_standby(source: Source, draft: Draft, found: dict[str, _Found], others: list[str]) -> None:
     if "standby" not in (name := draft.get("site", "name")):  # the runs of its HA tests have a folder of their own
         draft.put("site", "name", value=f"{name}-standby")
     promise = {"rto": "4 h", "rpo": "48 h"}
     draft.put("objectives", "tiers", GOLD, value=promise, guess="what you promise if the first site is lost")
-    latest = max(one.newest.taken for one in found.values())
-    current = {sid: one for sid, one in found.items() if latest - one.newest.taken < WEEK}
+    startable = {sid: one for sid, one in found.items() if not one.is_template}
+    latest = max(one.newest.taken for one in startable.values())
+    current = {sid: one for sid, one in startable.items() if latest - one.newest.taken < WEEK}
     storages = [one.newest.storage for one in current.values()]
     usual = max(storages, key=storages.count)
-    draft.put("backup", "storage", value=usual, guess="it must be a copy that outlives the first site")
+    rivals = f", but {' or '.join(others)} may be that copy" if others else ""
+    draft.put("backup", "storage", value=usual, guess=f"it must be a copy that outlives the first site{rivals}")
     copies = free_range(source, 9000, COPIES, [GuestId.of(sid).vmid for sid in found])
     draft.put("backup", "restore", "ids", value=copies, guess="free numbers")
     draft.put("backup", "restore", "storage", value=_largest(source, draft), guess="it has the most free space")
@@ -124,7 +146,7 @@ def _put_standby(source: Source, draft: Draft, found: dict[str, _Found]) -> None
         draft.put("standby", "guests", sid, value={key: value for key, value in keys.items() if value})
     draft.guesses["standby", "guests"] = "give each guest its tier, or move it to `left_out`"
     if retired := [sid for sid in found if sid not in current]:
-        draft.put("standby", "left_out", value=retired, guess="their backups have stopped, so they seem retired")
+        draft.put("standby", "left_out", value=retired, guess="they are templates, or their backups have stopped")
 
 
 def _largest(source: Source, draft: Draft) -> str:

@@ -77,6 +77,10 @@ class Contents:
     taken: int = 0
     """Epoch seconds."""
 
+    @property
+    def is_template(self) -> bool:
+        return self.settings.get("template") == "1"
+
     def is_of_another(self, guest: Mapping[str, str]) -> bool:
         """Return whether it is of another guest than the one with this configuration: by its uid, else by its marks.
 
@@ -88,6 +92,11 @@ class Contents:
             return saved != uid
         theirs, ours = _marks(self.settings), _marks(guest)
         return bool(theirs and ours) and theirs.isdisjoint(ours)
+
+    def is_of_another_site(self, guest: Mapping[str, str]) -> bool:
+        """The same on a standby. Two sites often give a guest the same number and name, but not the same MAC."""
+        theirs, ours = addresses(self.settings), addresses(guest)
+        return self.is_of_another(guest) or (bool(theirs and ours) and theirs.isdisjoint(ours))
 
 
 def _marks(settings: Mapping[str, str]) -> set[str]:

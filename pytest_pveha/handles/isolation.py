@@ -19,6 +19,8 @@ HAZARDS = re.compile(
 )
 """Keys through which a copy would use things outside itself: the host's devices, files and sockets, scripts, and the
 node's boot order (qm.conf(5), pct.conf(5))."""
+_UNTIED = ("hookscript", "startup", "vmstate", "ivshmem")
+_SPICE = re.compile(r"(?:host=)?spice\b")
 _OWN_SOCKET = "socket"
 """A serial port with this value is the guest's own socket on the node, named by its VM id."""
 _FOREIGN_MOUNT = re.compile(r"/")
@@ -65,6 +67,11 @@ def hazards(settings: Mapping[str, str]) -> list[str]:
         if HAZARDS.fullmatch(key) or mount:
             keys.append(key)
     return keys
+
+
+def ties(settings: Mapping[str, str]) -> list[str]:
+    """Return the keys that name a device, folder or socket of the guest's node. Another site may have others there."""
+    return [key for key in hazards(settings) if key not in _UNTIED and not _SPICE.match(settings[key])]
 
 
 def foreign_volumes(settings: Mapping[str, str], sid: str) -> dict[str, str]:

@@ -21,6 +21,8 @@ class Counts:
     """Failed requests to its disks since its QEMU started; None if QEMU didn't answer."""
     state: str = ""
     """What QEMU does, such as ``running`` or ``paused``."""
+    writes: int = 0
+    """Write requests to its disks since its QEMU started."""
 
 
 def counts(status: JsonObject) -> Counts:
@@ -30,6 +32,7 @@ def counts(status: JsonObject) -> Counts:
         balloon.count("minor_page_faults") if "minor_page_faults" in balloon.values else None,
         failed_requests(status) if "blockstat" in status.values else None,
         status.word("qmpstatus", ""),
+        sum(disk.count("wr_operations", 0) for _, disk in status.part("blockstat").parts()),
     )
 
 

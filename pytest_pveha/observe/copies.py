@@ -39,6 +39,8 @@ UNSEEN_RESTORE = 24 * 3600.0
 """Seconds for a container's restore, which logs nothing until it ends (pve-container 6.1.10, LXC/Create.pm)."""
 BOOTS = 1200.0
 """Seconds for the boot of a copy. Without a network, its services may each wait for their own timeout."""
+BOOT_WRITES = 100
+"""Write requests from which on a system may have booted. Firmware and boot loader make only a few."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -244,7 +246,28 @@ def can_respond(sid: str, settings: Mapping[str, str]) -> bool:
 
 def comes_up(copy: RestoredCopy) -> Condition:
     """The copy of another site's guest responds inside. Of a VM without an agent, only the process can be seen."""
-    return answers_inside(copy) if can_respond(copy.sid, copy.original.saved or {}) else runs(copy)
+    if not can_respond(copy.sid, copy.original.saved or {}):
+        return runs(copy)
+    inside = answers_inside(copy)
+
+    def ask(observer: Observer) -> Answer:
+        answer = inside.ask(observer)
+        if answer.verdict == "no" and _works_without_agent(observer, copy):
+            return cant_tell(
+                f"{copy.sid} writes to its disks, but no agent responds; at the first site, install the QEMU guest "
+                f"agent in {copy.of.sid}, or switch it off in the VM's options"
+            )
+        return answer
+
+    return replace(inside, ask=ask)
+
+
+def _works_without_agent(observer: Observer, copy: RestoredCopy) -> bool:
+    """Return whether a system seems to run in a VM whose agent is overdue. No original shows whether it has one."""
+    if not GuestId.of(copy.sid).is_vm:
+        return False
+    counts = observer.site.cluster.vm_counts(copy.node).get(copy.sid)
+    return counts is not None and counts.age > BOOTS / 2 and counts.writes >= BOOT_WRITES
 
 
 def still_up(copy: RestoredCopy) -> Condition:

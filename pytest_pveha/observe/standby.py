@@ -7,6 +7,7 @@ failed its verification at the first site as failed.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
@@ -17,7 +18,7 @@ from pytest_pveha.handles.backups import NOT_OWNER, WRONG_KEY, Backup, Contents
 from pytest_pveha.handles.guest_devices import hardware
 from pytest_pveha.handles.processor_types import needed_features
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.storages import Defined
+from pytest_pveha.handles.storages import Defined, volumes
 from pytest_pveha.observe.backups import SEARCHED
 from pytest_pveha.observe.guest_needs import Needs
 from pytest_pveha.terms.finding import Finding, define
@@ -26,6 +27,8 @@ from pytest_pveha.terms.startup import start_order
 
 AHEAD = 300.0
 """Seconds by which the first site's clock may be ahead. A backup from further in the future has no known age."""
+_NO_STORAGE = re.compile(r"storage '[^']+' (?:does not exist|is disabled|is not available on node)")
+"""The errors of ``pvesm list`` for a storage that the node doesn't have (pve-storage, Storage.pm)."""
 
 NO_BACKUP = define(
     "standby-no-backup",
@@ -47,7 +50,8 @@ NOT_READABLE = define(
 LACKING = define(
     "standby-lacks",
     "{subject} couldn't start on the standby, which lacks {what}",
-    "Provide that on a node of the standby, or change the guest at the first site so that it doesn't need it",
+    "Provide that on a node of the standby, or change the guest at the first site so that it doesn't need it. For "
+    "an ISO image, that means to eject it",
 )
 
 
@@ -128,8 +132,9 @@ class Takeover:
 
     def _lacking(self, sid: str, node: str) -> Iterator[str]:
         site, needed = self.site, hardware(self.saved(sid).contents.settings)
-        if not self.storage(self.terms.storage).on(node):
-            yield f"storage {self.terms.storage}"
+        onto, is_vm = self.storage(self.terms.storage), GuestId.of(sid).is_vm
+        if not (onto.on(node) and ("images" if is_vm else "rootdir") in onto.content):
+            yield f"storage {onto.name} for the disks of {'VMs' if is_vm else 'containers'}"
         links = self._once(guest_process.links, site.nodes[node])
         yield from (f"bridge {bridge}" for bridge in sorted(needed.bridges.difference(links)))
         count, features = self._once(site.cluster.processor, node)
@@ -138,6 +143,25 @@ class Takeover:
         # only the type counts: the kernel has no name for many of the flags that a VM may add
         if absent := needed_features(needed.processor) - features:
             yield f"the features of CPU type {needed.processor} ({', '.join(sorted(absent))})"
+        if needed.machine and _version(needed.machine) > self._newest_machine(node):
+            yield f"machine type {needed.machine}"
+        images = [drive.volume for drive in needed.drives if drive.medium and ":iso/" in drive.volume]
+        for volume, purpose in {**dict.fromkeys(images, "ISO image"), **needed.files}.items():
+            if volume not in self._once(self._volumes, node, volume.partition(":")[0]):
+                yield f"{purpose} {volume}"
+
+    def _newest_machine(self, node: str) -> list[int]:
+        if not (machines := self._once(self.site.cluster.machines, node)):
+            raise SiteError(f"{node} lists no machine types")
+        return max(map(_version, machines))
+
+    def _volumes(self, node: str, storage: str) -> frozenset[str]:
+        try:
+            return volumes(self.site.nodes[node], storage)
+        except ProtocolError as error:
+            if _NO_STORAGE.search(str(error)):
+                return frozenset()
+            raise
 
     def _saved(self, sid: str) -> Saved:
         storage = self.source(sid)
@@ -156,12 +180,17 @@ class Takeover:
                     raise
                 code = NO_KEY if WRONG_KEY in str(error) else NOT_READABLE
                 return replace(found, obstacle=code(sid, str(error), storage=storage.name))
-            if not self._is_local(backup, contents):
-                return replace(found, contents=contents)
+            if self._is_local(backup, contents):
+                continue
+            if contents.is_template:
+                raise SiteError(f"{sid} is a template, which never starts; move it to standby.left_out")
+            return replace(found, contents=contents)
         if sound:
-            why = f"the newest ones are of the standby's own {sid}; give each site a namespace of its own"
-        else:
-            why = "all have failed their verification" if listed else ""
+            raise SiteError(
+                f"the backups of {sid} on storage {storage.name} may be those of the standby's own {sid}; if that is a "
+                "restored copy, give it another number, and otherwise give each site a namespace of its own"
+            )
+        why = "all have failed their verification" if listed else ""
         return Saved((), (), Contents({}), NO_BACKUP(sid, why, storage=storage.name))
 
     def _is_local(self, backup: Backup, contents: Contents) -> bool:
@@ -172,7 +201,12 @@ class Takeover:
         site = self.site
         if (row := self._once(site.cluster.guests).get(backup.sid)) is None:
             return False
-        if contents.is_of_another(self._once(site.copies.settings, backup.sid, row.node) or {}):
+        if contents.is_of_another_site(self._once(site.copies.settings, backup.sid, row.node) or {}):
             return False
         jobs = self._once(site.cluster.backup_jobs)
         return row.status != "stopped" or any(job.storage == backup.storage for job in jobs)
+
+
+def _version(machine: str) -> list[int]:
+    """Return QEMU's version in a machine type, such as ``pc-q35-9.2+pve1``."""
+    return [int(number) for number in re.findall(r"\d+", machine.partition("+")[0].rpartition("-")[2])]

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from itertools import pairwise
 
+from pytest_pveha.errors import Unreachable
 from pytest_pveha.failover.memory import free_memory, never_placed, unplaced
-from pytest_pveha.handles.backups import Backup
 from pytest_pveha.handles.guest_devices import hardware
-from pytest_pveha.handles.isolation import configured_memory, new_volumes
+from pytest_pveha.handles.isolation import configured_memory, new_volumes, ties
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.storages import LVM
+from pytest_pveha.handles.storages import LVM, Defined
 from pytest_pveha.inventory.standby import SCENARIO
 from pytest_pveha.inventory.workload import Objectives
 from pytest_pveha.observe.answer import Answer, unless, wrong, yes
@@ -63,6 +63,20 @@ BOOT_UNSEEN = define(
     "standby-boot-unseen",
     "{subject} has no QEMU guest agent, so a drill only sees its process start",
     "Install the agent in it at the first site, and switch it on in the VM's options",
+    "warning",
+)
+DISK_LEFT_OUT = define(
+    "standby-disk-left-out",
+    "the backup of {subject} leaves out {disks}, so the standby doesn't have that data",
+    "Set `backup=1` on the disk at the first site. A container's mount points are left out by default, and folders of "
+    "the node always",
+    "warning",
+)
+TIED = define(
+    "standby-guest-tied",
+    "{subject} uses something of its node at the first site ({keys}), and no drill starts it with that",
+    "Write into the runbook what it gets on the standby instead. If the drill is refused for that, give it a tier of "
+    "its own",
     "warning",
 )
 NO_MEMORY = define(
@@ -120,7 +134,7 @@ class _Tier:
                 found.append(SYNC_STOPPED(storage.name, age=round(min(ages)), rpo=self._rpo))
             else:
                 found += [finding for sid in self._sids if sid in there for finding in self._of_backups(sid)]
-            found += self._unlisted(takeover.site.storages.backups_on(storage, takeover.readers(storage), ()))
+            found += self._unlisted(storage)
         return unless(found, yes(f"{counted(len(self._sids), 'guest')}, each with a recent backup"))
 
     def _of_backups(self, sid: str) -> Iterator[Finding]:
@@ -139,20 +153,31 @@ class _Tier:
         if widest > self._rpo:
             yield GAP(sid, gap=round(widest), rpo=self._rpo)
 
-    def _unlisted(self, backups: Sequence[Backup]) -> list[Finding]:
+    def _unlisted(self, storage: Defined) -> list[Finding]:
         takeover = self._takeover
+        try:
+            backups = takeover.site.storages.backups_on(storage, takeover.readers(storage), ())
+        except Unreachable:  # pveproxy gives up on a large datastore, and this is only a warning
+            return []
         known = {*takeover.block.guests, *takeover.block.left_out, *takeover.site.cluster.guests()}
         new = {backup.sid for backup in backups if takeover.age(backup) < WEEK} - known
         return [UNLISTED(guests=sorted(new))] if new else []
 
     def can_start(self, _: Observer) -> Answer:
-        found = []
-        for sid in self._sids:
-            if obstacle := self._takeover.obstacle(sid):
-                found.append(obstacle)
-            elif not can_respond(sid, self._takeover.saved(sid).contents.settings):
-                found.append(BOOT_UNSEEN(sid))
+        found = [finding for sid in self._sids for finding in self._of_start(sid)]
         return unless(found, yes("the standby can read each backup, and has each guest's bridges and CPU type"))
+
+    def _of_start(self, sid: str) -> Iterator[Finding]:
+        if obstacle := self._takeover.obstacle(sid):
+            yield obstacle
+            return
+        settings = self._takeover.saved(sid).contents.settings
+        if not can_respond(sid, settings):
+            yield BOOT_UNSEEN(sid)
+        if disks := [drive.key for drive in hardware(settings).drives if not (drive.backed_up or drive.medium)]:
+            yield DISK_LEFT_OUT(sid, disks=disks)
+        if keys := ties(settings):
+            yield TIED(sid, keys=keys)
 
     # --- room for all at once
 

@@ -11,7 +11,7 @@ from itertools import count
 from shlex import quote
 
 from pytest_pveha.failover.memory import free_memory
-from pytest_pveha.handles.isolation import configured_memory
+from pytest_pveha.handles.isolation import configured_memory, ties
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import Inventory
 from pytest_pveha.inventory.standby import SCENARIO
@@ -28,6 +28,8 @@ class Restoring:
     command: str = ""
     remark: str = ""
     """Why it gets another number, or why there is no command."""
+    tied: tuple[str, ...] = ()
+    """The settings that name things of the first site. The command doesn't start such a guest."""
 
 
 def restores(site: Site, model: Inventory) -> dict[str, list[Restoring]]:
@@ -45,20 +47,24 @@ def restores(site: Site, model: Inventory) -> dict[str, list[Restoring]]:
                 yield Restoring(name, remark=obstacle.headline)
                 continue
             node = max(takeover.nodes_for(sid), key=lambda node: free.get(node, 0))
-            free[node] = free.get(node, 0) - configured_memory(takeover.saved(sid).contents.settings)
+            settings = takeover.saved(sid).contents.settings
+            free[node] = free.get(node, 0) - configured_memory(settings)
             number, remark = GuestId.of(sid).vmid, ""
             if number in own:
                 number, remark = next(unused), "the standby has a guest with its number"
-            yield Restoring(name, node, _command(takeover, sid, number), remark)
+            restore, start = _commands(takeover, sid, number)
+            tied = tuple(ties(settings))
+            yield Restoring(name, node, restore if tied else f"{restore} && {start}", remark, tied)
 
     tiers = sorted(block.tiers, key=lambda tier: model.objectives.tier(tier, SCENARIO).rto)
     return {tier: list(of_tier(tier)) for tier in tiers}
 
 
-def _command(takeover: Takeover, sid: str, number: int) -> str:
+def _commands(takeover: Takeover, sid: str, number: int) -> tuple[str, str]:
+    """Return the commands that restore the guest to that number, and start it."""
     guest = GuestId.of(sid)
-    backup = f'"$(newest {quote(takeover.source(sid).name)} {guest.number})"'
+    backup = f'"$(newest {quote(takeover.source(sid).name)} {guest.number} {"vm" if guest.is_vm else "ct"})"'
     onto = f"--storage {quote(takeover.terms.storage)}"
     if guest.is_vm:
-        return f"qmrestore {backup} {number} {onto} && qm start {number}"
-    return f"pct restore {number} {backup} {onto} && pct start {number}"
+        return f"qmrestore {backup} {number} {onto}", f"qm start {number}"
+    return f"pct restore {number} {backup} {onto}", f"pct start {number}"

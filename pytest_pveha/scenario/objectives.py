@@ -115,11 +115,13 @@ def as_json(inventory: InventoryFile) -> dict[str, object]:
         others["backup.max_age"] = model.backup.max_age
         tiers = model.backup.restore.whole_tiers if model.backup.restore else {}
         others |= {f"backup.restore.whole_tiers.{tier}": limit for tier, limit in tiers.items()}
-    guests = model.standby.guests if model.standby else {guest.id: guest for guest in model.ha_guests}
+    guests = {guest.id: guest.tier for guest in model.ha_guests}
+    if model.standby is not None:
+        guests = {sid: guest.tier for sid, guest in model.standby.guests.items()}
     return {
         **model.objectives.model_dump(),
         **model.objectives.model_dump(include={"scenarios"}, exclude_none=True),
-        "guests": {sid: guest.tier for sid, guest in guests.items()},
+        "guests": guests,
         "others": others,
         **_in_use(inventory),
     }

@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
+import subprocess
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from fake_site import fake
 
+from pytest_pveha.clock import SECOND
 from pytest_pveha.describe.access import Access
 from pytest_pveha.describe.draft import Draft
 from pytest_pveha.describe.people import Person
 from pytest_pveha.describe.source import Source
 from pytest_pveha.describe.standby import propose_standby
-from pytest_pveha.errors import InventoryError, NotMet
+from pytest_pveha.errors import InventoryError, NotMet, Unreachable
 from pytest_pveha.faults.backup_restore import chosen
+from pytest_pveha.handles.guest import Guest
+from pytest_pveha.observe.copies import BOOTS, Original, RestoredCopy, comes_up
+from pytest_pveha.runbook import standby as runbook
 from pytest_pveha.runbook.standby import restores
 from pytest_pveha.scenario.standby import standby_tier
 from pytest_pveha.sim.world.pbs import DAY
@@ -32,6 +37,13 @@ TWO_TIERS = {
 def older(standby, sid, days):
     for backup in standby.backups(sid):
         backup.time -= round(days * DAY)
+
+
+def saved_with(sid, **settings):
+    standby = Standby()
+    for backup in standby.backups(sid):
+        backup.config = backup.config | settings
+    return standby
 
 
 def choice(standby, sid):
@@ -83,6 +95,31 @@ def test_the_standbys_own_guest_with_that_number_hides_no_stopped_sync():
     for backup in standby.world.pbs.snapshots:
         backup.time -= 0 if backup in own else 5 * DAY
     assert standby.found() == {("standby-sync-stopped", "offsite", "rejected")}
+
+
+def test_the_standbys_own_container_may_have_the_same_number_and_name():
+    standby = Standby(guests=[{"id": "ct:102", "name": "dns", "ha": False}])
+    own = standby.backups("ct:102")[0].config
+    every = standby.world.pbs.snapshots
+    standby.world.pbs.snapshots = [one for one in every if one.config != own]
+    assert standby.found() == set()
+    standby.world.pbs.snapshots = [one for one in every if one.vmid != 102 or one.config == own]
+    assert {effect for _, _, effect in standby.found()} == {"inconclusive"}
+
+
+def test_a_datastore_that_is_too_large_to_list_is_judged_guest_by_guest(monkeypatch):
+    standby = Standby()
+    get = standby.api.get
+
+    def impatient(path, **params):
+        if path.endswith("offsite/content") and "vmid" not in params:
+            raise Unreachable("596 Connection timed out")
+        return get(path, **params)
+
+    monkeypatch.setattr(standby.api, "get", impatient)
+    assert standby.found() == set()
+    older(standby, "vm:101", 5)
+    assert standby.found() == {("standby-backup-old", "vm:101", "rejected")}
 
 
 def test_a_guest_whose_backups_have_vanished_is_rejected_and_gets_no_new_one():
@@ -147,6 +184,9 @@ def test_a_backup_that_the_standby_cant_open_is_rejected(key, value, code):
         ({"net1": "virtio=BC:24:11:00:00:07,bridge=vmbr7"}, "bridge vmbr7 on pve1"),
         ({"cores": "512"}, "512 processors on pve1"),
         ({"cpu": "x86-64-v4"}, "the features of CPU type x86-64-v4"),
+        ({"machine": "pc-q35-99.1+pve1"}, "machine type pc-q35-99.1+pve1"),
+        ({"ide2": "isos:iso/debian.iso,media=cdrom"}, "ISO image isos:iso/debian.iso"),
+        ({"hookscript": "local:snippets/hook.sh"}, "hook script local:snippets/hook.sh"),
     ],
 )
 def test_what_a_guest_lacks_is_named(settings, lacks):
@@ -158,6 +198,31 @@ def test_what_a_guest_lacks_is_named(settings, lacks):
 def test_a_vm_without_an_agent_only_warns():
     standby = Standby(first_site=[{"id": "vm:103", "agent": False}])
     assert standby.found() == {("standby-boot-unseen", "vm:103", "warning")}
+
+
+@pytest.mark.parametrize(
+    ("sid", "settings", "codes"),
+    [
+        ("vm:101", {"machine": "pc-i440fx-7.2+pve0", "ide2": "none,media=cdrom", "usb0": "spice"}, []),
+        ("vm:101", {"scsi1": "ceph:vm-101-disk-1,backup=0,size=500G"}, ["standby-disk-left-out"]),
+        ("ct:102", {"mp0": "ceph:vm-102-disk-1,mp=/srv,size=8G"}, ["standby-disk-left-out"]),
+        ("vm:101", {"hostpci0": "mapping=gpu"}, ["standby-guest-tied"]),
+    ],
+)
+def test_what_a_drill_cant_show_of_a_guest_warns(sid, settings, codes):
+    assert saved_with(sid, **settings).found() == {(code, sid, "warning") for code in codes}
+
+
+@pytest.mark.parametrize(
+    ("has_booted", "age", "verdict"), [(True, BOOTS, "cant_tell"), (False, BOOTS, "no"), (True, 30, "no")]
+)
+def test_a_vm_that_works_without_its_promised_agent_isnt_called_dead(has_booted, age, verdict):
+    standby = Standby()
+    process = standby.world.guests[103].processes["pve1"]
+    process.agent_up, process.answering = False, has_booted
+    process.started_at = process.booted_at = standby.world.timeline.now - round(age * SECOND)
+    copy = RestoredCopy("vm:103", "pve1", Guest("vm:101", "gold", None, ()), "", 0, Original.saved_as({"agent": "1"}))
+    assert comes_up(copy).ask(standby.observer).verdict == verdict
 
 
 def test_a_tier_needs_memory_beside_those_that_are_due_before_it():
@@ -231,6 +296,25 @@ def test_init_proposes_the_guests_that_live_elsewhere():
     }
 
 
+def test_a_template_is_left_out_and_fails_no_standby():
+    standby = saved_with("vm:101", template="1")
+    assert proposed(standby)[1].get("standby", "left_out") == ["vm:101"]
+    assert {effect for _, _, effect in standby.found()} == {"inconclusive"}
+
+
+def test_init_doesnt_take_the_first_sites_server_for_the_copy(monkeypatch):
+    standby = Standby(backup={"others": {"berlin": []}})
+    pbs = standby.world.pbs
+    stored = {"offsite": pbs.snapshots, "berlin": [replace(one, time=one.time + 3600) for one in pbs.snapshots]}
+    pbs.snapshots = [*stored["offsite"], *stored["berlin"]]
+    monkeypatch.setattr(pbs, "on", stored.get)
+    _, draft = proposed(standby)
+    assert draft.get("backup", "storage") == "offsite"
+    assert "berlin" in draft.guesses["backup", "storage"]
+    assert not any("storage" in guest for guest in draft.get("standby", "guests").values())
+    assert proposed(standby, fake(Person, confirm=True, ask="berlin"))[1].get("backup", "storage") == "berlin"
+
+
 def test_a_cluster_becomes_a_standby_only_if_somebody_says_so():
     standby = Standby({"nodes": {"pve1": {}, "pve2": {}, "pve3": {}}})
     for person in (None, fake(Person, confirm=False)):
@@ -253,7 +337,26 @@ def test_the_runbook_has_the_commands_in_order_and_overwrites_no_guest():
     standby = Standby(TWO_TIERS, first_site=PLAYED["first_site"])
     tiers = restores(standby.site, standby.inventory.model)
     assert [(tier, one.command) for tier, guests in tiers.items() for one in guests] == [
-        ("gold", 'pct restore 102 "$(newest offsite 102)" --storage local-lvm && pct start 102'),
-        ("gold", 'qmrestore "$(newest offsite 101)" 101 --storage local-lvm && qm start 101'),
-        ("silver", 'qmrestore "$(newest offsite 103)" 9010 --storage local-lvm && qm start 9010'),
+        ("gold", 'pct restore 102 "$(newest offsite 102 ct)" --storage local-lvm && pct start 102'),
+        ("gold", 'qmrestore "$(newest offsite 101 vm)" 101 --storage local-lvm && qm start 101'),
+        ("silver", 'qmrestore "$(newest offsite 103 vm)" 9010 --storage local-lvm && qm start 9010'),
     ]
+
+
+def test_the_runbook_starts_no_guest_with_a_device_of_the_first_site():
+    standby = saved_with("vm:101", hostpci0="0000:3b:00.0")
+    tied = restores(standby.site, standby.inventory.model)["gold"][1]
+    assert (tied.command, tied.tied) == ('qmrestore "$(newest offsite 101 vm)" 101 --storage local-lvm', ("hostpci0",))
+
+
+def test_the_runbook_finds_the_newest_complete_backup_of_the_right_kind():
+    listed = """Volid Format Type Size VMID
+offsite:backup/ct/102/2026-12-30T02:00:00Z pbs-ct backup 900 102
+offsite:backup/ct/102/2026-12-31T02:00:00Z pbs-ct backup 900 102
+offsite:backup/ct/102/2027-01-01T02:00:00Z pbs-ct backup 1 102
+offsite:backup/vm/102/2026-03-01T02:00:00Z pbs-vm backup 900 102"""
+    template = Path(runbook.__file__).with_name("standby.md.j2").read_text()
+    (function,) = (line for line in template.splitlines() if "newest()" in line)
+    script = f"pvesm() {{ echo '{listed}'; }}\n{function}\nnewest offsite 102 ct; newest offsite 102 vm"
+    found = subprocess.run(["sh", "-c", script], capture_output=True, text=True, check=True).stdout.split()
+    assert found == ["offsite:backup/ct/102/2026-12-31T02:00:00Z", "offsite:backup/vm/102/2026-03-01T02:00:00Z"]

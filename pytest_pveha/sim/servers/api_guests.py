@@ -54,7 +54,7 @@ def _of_qemu(call: Call, guest: Guest) -> dict[str, Any]:
     return {
         "qmpstatus": "paused" if guest.paused else "running",
         "running-machine": machine if "+" in machine else f"{machine}+pve0",
-        "blockstat": {"scsi0": {**failed, "account_failed": 1, "wr_operations": 157514}},
+        "blockstat": {"scsi0": {**failed, "account_failed": 1, "wr_operations": 157514 if process.answering else 0}},
     }
 
 
